@@ -14,10 +14,10 @@ usage: cargo xtask bench NAME=PATH [NAME=PATH …] [--cases=kv,dns] [--rounds=5]
 pub const ENVOY: &str = "envoy";
 
 /// Maximum `--seconds`, so that a typo cannot start a run of days.
-const MOST_SECONDS: f64 = 600.0;
+const MAX_SECONDS: f64 = 600.0;
 
 /// Maximum `--size`, which corresponds to a million instances.
-const MOST_SIZE: usize = 1_000;
+const MAX_SIZE: usize = 1_000;
 
 /// A binary to benchmark, with the name of its column.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,7 +29,7 @@ pub struct Subject {
 
 /// Parameters of a benchmark run.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Plan {
+pub struct BenchPlan {
     /// Binaries to measure. The first is compared with each of the others.
     pub subjects: Vec<Subject>,
     /// Cases to run, in order.
@@ -44,57 +44,57 @@ pub struct Plan {
 
 /// The parsed command line.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Request {
+pub enum Invocation {
     /// Runs all rounds and prints a table.
-    Run(Plan),
+    Run(BenchPlan),
     /// Runs one case under a profiler.
-    Profile(Plan),
+    Profile(BenchPlan),
     /// Runs the baseline server with the given HTTP port, UDP port and log directory.
     Serve(u16, u16, PathBuf),
 }
 
-impl Request {
+impl Invocation {
     /// Parses the arguments after the program name.
-    pub fn parse(words: &[String]) -> Result<Self, String> {
-        match words.split_first() {
+    pub fn parse(args: &[String]) -> Result<Self, String> {
+        match args.split_first() {
             Some((verb, rest)) if verb == "serve" => serve(rest),
             Some((verb, rest)) if verb == "profile" => profile(rest).map(Self::Profile),
-            _ => plan(words).map(Self::Run),
+            _ => plan(args).map(Self::Run),
         }
     }
 }
 
-fn serve(words: &[String]) -> Result<Request, String> {
-    let [http, udp, folder] = words else { return Err(USAGE.to_owned()) };
-    let port = |word: &String| word.parse().map_err(|_| format!("\"{word}\" is not a port"));
-    Ok(Request::Serve(port(http)?, port(udp)?, PathBuf::from(folder)))
+fn serve(args: &[String]) -> Result<Invocation, String> {
+    let [http, udp, dir] = args else { return Err(USAGE.to_owned()) };
+    let port = |arg: &String| arg.parse().map_err(|_| format!("\"{arg}\" is not a port"));
+    Ok(Invocation::Serve(port(http)?, port(udp)?, PathBuf::from(dir)))
 }
 
-fn profile(words: &[String]) -> Result<Plan, String> {
-    let (case, rest) = words.split_first().ok_or_else(|| USAGE.to_owned())?;
-    let case = Case::named(case)?;
-    let plan = Plan { cases: vec![case], rounds: 1, ..plan(rest)? };
+fn profile(args: &[String]) -> Result<BenchPlan, String> {
+    let (case, rest) = args.split_first().ok_or_else(|| USAGE.to_owned())?;
+    let case = Case::from_name(case)?;
+    let plan = BenchPlan { cases: vec![case], rounds: 1, ..plan(rest)? };
     match plan.subjects.len() {
         1 => Ok(plan),
         _ => Err(format!("profile takes exactly one binary\n{USAGE}")),
     }
 }
 
-fn plan(words: &[String]) -> Result<Plan, String> {
-    let mut plan = Plan {
+fn plan(args: &[String]) -> Result<BenchPlan, String> {
+    let mut plan = BenchPlan {
         subjects: Vec::new(),
         cases: Case::ALL.to_vec(),
         rounds: 5,
         window: Duration::from_secs(3),
         size: 1,
     };
-    for word in words {
-        let unexpected = || format!("unexpected \"{word}\"\n{USAGE}");
-        let (name, value) = word.split_once('=').ok_or_else(unexpected)?;
+    for arg in args {
+        let unexpected = || format!("unexpected \"{arg}\"\n{USAGE}");
+        let (name, value) = arg.split_once('=').ok_or_else(unexpected)?;
         match name {
             "--cases" => {
                 let mut cases: Vec<Case> =
-                    value.split(',').map(Case::named).collect::<Result<_, _>>()?;
+                    value.split(',').map(Case::from_name).collect::<Result<_, _>>()?;
                 cases.sort_unstable();
                 cases.dedup();
                 plan.cases = cases;
@@ -104,14 +104,14 @@ fn plan(words: &[String]) -> Result<Plan, String> {
                 plan.rounds = rounds.ok_or_else(unexpected)?;
             }
             "--seconds" => {
-                let seconds = value.parse().ok().filter(|s| *s > 0.0 && *s <= MOST_SECONDS);
+                let seconds = value.parse().ok().filter(|s| *s > 0.0 && *s <= MAX_SECONDS);
                 plan.window = seconds.map(Duration::from_secs_f64).ok_or_else(unexpected)?;
             }
             "--size" => {
-                let size = value.parse().ok().filter(|size| (1..=MOST_SIZE).contains(size));
+                let size = value.parse().ok().filter(|size| (1..=MAX_SIZE).contains(size));
                 plan.size = size.ok_or_else(unexpected)?;
             }
-            _ if is_name(name) && !plan.subjects.iter().any(|s| s.name == name) => {
+            _ if is_valid_name(name) && !plan.subjects.iter().any(|s| s.name == name) => {
                 plan.subjects.push(Subject { name: name.to_owned(), binary: value.into() });
             }
             _ => return Err(unexpected()),
@@ -121,22 +121,22 @@ fn plan(words: &[String]) -> Result<Plan, String> {
 }
 
 /// Returns `true` if `name` is usable in node and file names. `limit` is reserved.
-fn is_name(name: &str) -> bool {
-    let plain = |c: char| c.is_ascii_alphanumeric() || c == '-';
-    !name.is_empty() && name != "limit" && !name.starts_with('-') && name.chars().all(plain)
+fn is_valid_name(name: &str) -> bool {
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || c == '-';
+    !name.is_empty() && name != "limit" && !name.starts_with('-') && name.chars().all(is_allowed)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn parse(line: &str) -> Result<Request, String> {
-        Request::parse(&line.split_whitespace().map(str::to_owned).collect::<Vec<_>>())
+    fn parse(line: &str) -> Result<Invocation, String> {
+        Invocation::parse(&line.split_whitespace().map(str::to_owned).collect::<Vec<_>>())
     }
 
     #[test]
     fn parses_binaries_and_options() {
-        let Ok(Request::Run(plan)) =
+        let Ok(Invocation::Run(plan)) =
             parse("ours=a/consul --cases=dns,kv other=b --rounds=2 --seconds=0.5 --size=10")
         else {
             panic!("expected a run")
@@ -151,7 +151,7 @@ mod tests {
     #[test]
     fn profile_takes_one_case_and_one_binary() {
         assert!(
-            matches!(parse("profile kv ours=a"), Ok(Request::Profile(plan)) if plan.cases == [Case::Kv])
+            matches!(parse("profile kv ours=a"), Ok(Invocation::Profile(plan)) if plan.cases == [Case::Kv])
         );
         assert!(parse("profile kv ours=a other=b").is_err());
         assert!(parse("profile ours=a").is_err());

@@ -101,7 +101,7 @@ impl Case {
     }
 
     /// Looks up a case by name. The error lists the valid names.
-    pub fn named(name: &str) -> Result<Self, String> {
+    pub fn from_name(name: &str) -> Result<Self, String> {
         Self::ALL.into_iter().find(|case| case.name() == name).ok_or_else(|| {
             // `black_box` stops the optimizer from spending minutes on a join of so many constants.
             let names = std::hint::black_box(&Self::ALL.map(Self::name)[..]).join(", ");

@@ -9,7 +9,7 @@ use crate::load::{Connection, Template, request};
 use crate::server::Server;
 
 /// Number of concurrent clients used to populate a server.
-pub const TOGETHER: usize = 25;
+pub const CONCURRENCY: usize = 25;
 
 /// Returns the registration body for an instance with a passing check on its own node. `change` is
 /// stored in the service metadata.
@@ -48,13 +48,14 @@ pub async fn register(
     instances: usize,
 ) -> Result<Duration, String> {
     let mut connection = Connection::open(server.ports.http).await?;
-    let mut longest = Duration::ZERO;
+    let mut max_latency = Duration::ZERO;
     for number in 0..instances {
         let request = request("PUT", "/v1/catalog/register", &instance(service, number, "none"));
-        let took = write(&mut connection, &request).await;
-        longest = longest.max(took.map_err(|why| format!("register {service} {why}"))?);
+        let elapsed = timed_write(&mut connection, &request).await;
+        max_latency =
+            max_latency.max(elapsed.map_err(|error| format!("register {service} {error}"))?);
     }
-    Ok(longest)
+    Ok(max_latency)
 }
 
 /// Registers `instances` instances of each service, concurrently because each write waits for the
@@ -64,12 +65,12 @@ pub async fn register_all(
     services: &[String],
     instances: usize,
 ) -> Result<Duration, String> {
-    let mut longest = Duration::ZERO;
-    for some in services.chunks(TOGETHER) {
-        let work = some.iter().map(|service| register(server, service, instances));
-        longest = longest.max(longest_of(join_all(work).await)?);
+    let mut max_latency = Duration::ZERO;
+    for batch in services.chunks(CONCURRENCY) {
+        let work = batch.iter().map(|service| register(server, service, instances));
+        max_latency = max_latency.max(max_duration(join_all(work).await)?);
     }
-    Ok(longest)
+    Ok(max_latency)
 }
 
 /// Concurrently writes the keys `PREFIX000000000000`, `PREFIX000000000001` and so on. Returns the
@@ -80,32 +81,35 @@ pub async fn put_keys(
     count: usize,
     value: &str,
 ) -> Result<Duration, String> {
-    let each = count.div_ceil(TOGETHER);
+    let per_client = count.div_ceil(CONCURRENCY);
     let path = format!("/v1/kv/{prefix}############");
     let template = Template::new("PUT", &path, value);
     let put = |client: usize| {
         let mut template = template.clone();
         async move {
             let mut connection = Connection::open(server.ports.http).await?;
-            let mut longest = Duration::ZERO;
-            for number in client * each..count.min((client + 1) * each) {
-                longest = longest.max(write(&mut connection, template.fill(number as u64)).await?);
+            let mut max_latency = Duration::ZERO;
+            for number in client * per_client..count.min((client + 1) * per_client) {
+                max_latency = max_latency
+                    .max(timed_write(&mut connection, template.fill(number as u64)).await?);
             }
-            Ok(longest)
+            Ok(max_latency)
         }
     };
-    longest_of(join_all((0..TOGETHER).map(put)).await)
+    max_duration(join_all((0..CONCURRENCY).map(put)).await)
 }
 
 /// Sends a write and returns its latency.
-async fn write(connection: &mut Connection, request: &[u8]) -> Result<Duration, String> {
+async fn timed_write(connection: &mut Connection, request: &[u8]) -> Result<Duration, String> {
     let start = Instant::now();
-    connection.ask(request).await?.succeeded()?;
+    connection.exchange_with_timeout(request).await?.succeeded()?;
     Ok(start.elapsed())
 }
 
-fn longest_of(outcomes: Vec<Result<Duration, String>>) -> Result<Duration, String> {
-    outcomes.into_iter().try_fold(Duration::ZERO, |longest, took| Ok(longest.max(took?)))
+fn max_duration(outcomes: Vec<Result<Duration, String>>) -> Result<Duration, String> {
+    outcomes
+        .into_iter()
+        .try_fold(Duration::ZERO, |max_latency, elapsed| Ok(max_latency.max(elapsed?)))
 }
 
 /// Returns the length of a JSON array, or 0 for any other value.
@@ -114,9 +118,9 @@ pub fn rows(json: &Value) -> usize {
 }
 
 /// Fails unless `json` has the expected number of rows.
-pub fn expect_rows(what: &str, json: &Value, wanted: usize) -> Result<(), String> {
+pub fn expect_rows(description: &str, json: &Value, expected: usize) -> Result<(), String> {
     match rows(json) {
-        found if found == wanted => Ok(()),
-        found => Err(format!("{what} has {found} rows instead of {wanted}")),
+        found if found == expected => Ok(()),
+        found => Err(format!("{description} has {found} rows instead of {expected}")),
     }
 }

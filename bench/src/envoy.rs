@@ -8,9 +8,9 @@ use pki::{NewRoot, ServiceRequest, issue_service, new_root, request_service};
 use product_tests::scratch::Scratch;
 use serde_json::{Value, json};
 
-const LIFETIME: Duration = Duration::from_secs(3_600);
+const CERT_LIFETIME: Duration = Duration::from_secs(3_600);
 /// A placeholder cluster ID, which also forms the trust domain.
-const CLUSTER: &str = "11111111-2222-3333-4444-555555555555";
+const CLUSTER_ID: &str = "11111111-2222-3333-4444-555555555555";
 const TCP_PROXY: &str =
     "type.googleapis.com/envoy.extensions.filters.network.tcp_proxy.v3.TcpProxy";
 const RBAC: &str = "type.googleapis.com/envoy.extensions.filters.network.rbac.v3.RBAC";
@@ -21,7 +21,7 @@ const CLIENT_TLS: &str =
 
 /// The loopback ports that a call passes through.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Way {
+pub(crate) struct CallRoute {
     /// Upstream listener of the caller's sidecar.
     pub(crate) local: u16,
     /// Public listener of the callee's sidecar.
@@ -31,28 +31,32 @@ pub(crate) struct Way {
 }
 
 /// Writes both configurations and returns their paths, the callee's first.
-pub(crate) fn configure(scratch: &Scratch, name: &str, way: Way) -> Result<[PathBuf; 2], String> {
+pub(crate) fn configure(
+    scratch: &Scratch,
+    name: &str,
+    route: CallRoute,
+) -> Result<[PathBuf; 2], String> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_err(|e| e.to_string())?.as_secs();
-    let root = new_root(CLUSTER, &CaSettings::default(), now).map_err(|e| e.to_string())?;
+    let root = new_root(CLUSTER_ID, &CaSettings::default(), now).map_err(|e| e.to_string())?;
     let write = |service: &str, config: &Value| {
         let file = format!("{name}-{service}.json");
         scratch.write(&file, &config.to_string()).map_err(|e| format!("{file}: {e}"))
     };
     Ok([
-        write("db", &callee(&tls(&root, "db", now)?, way))?,
-        write("web", &caller(&tls(&root, "web", now)?, way))?,
+        write("db", &callee(&tls(&root, "db", now)?, route))?,
+        write("web", &caller(&tls(&root, "web", now)?, route))?,
     ])
 }
 
 fn uri(service: &str) -> String {
-    format!("spiffe://{CLUSTER}.consul/ns/default/dc/dc1/svc/{service}")
+    format!("spiffe://{CLUSTER_ID}.consul/ns/default/dc/dc1/svc/{service}")
 }
 
 /// Returns a TLS context with a new certificate for `service` and the trusted root.
 fn tls(root: &NewRoot, service: &str, now: u64) -> Result<Value, String> {
     let new = request_service(&uri(service)).map_err(|e| e.to_string())?;
     let request = ServiceRequest::read(&new.csr_pem).map_err(|e| e.to_string())?;
-    let leaf = issue_service(&root.root, &root.private_key, &request, "dc1", now, LIFETIME);
+    let leaf = issue_service(&root.root, &root.private_key, &request, "dc1", now, CERT_LIFETIME);
     let leaf = leaf.map_err(|e| e.to_string())?;
     Ok(json!({
         "tls_params": {"tls_minimum_protocol_version": "TLSv1_2", "tls_maximum_protocol_version": "TLSv1_3"},
@@ -65,44 +69,45 @@ fn tls(root: &NewRoot, service: &str, now: u64) -> Result<Value, String> {
 }
 
 /// Returns the callee's configuration, whose RBAC filter admits only the caller, like an intention.
-fn callee(tls: &Value, way: Way) -> Value {
+fn callee(tls: &Value, route: CallRoute) -> Value {
     let allowed = json!({"authenticated": {"principal_name": {"exact": uri("web")}}});
     let rbac = json!({"@type": RBAC, "stat_prefix": "calls", "rules": {"action": "ALLOW", "policies": {
         "callers": {"permissions": [{"any": true}], "principals": [allowed]}}}});
     let socket = json!({"name": "tls", "typed_config":
         {"@type": SERVER_TLS, "common_tls_context": tls, "require_client_certificate": true}});
     let chain = json!({
-        "filters": [{"name": "envoy.filters.network.rbac", "typed_config": rbac}, pass_on()],
+        "filters": [{"name": "envoy.filters.network.rbac", "typed_config": rbac}, tcp_proxy_filter()],
         "transport_socket": socket,
     });
-    bootstrap(way.public, &chain, way.service, &Value::Null)
+    bootstrap(route.public, &chain, route.service, &Value::Null)
 }
 
 /// Returns the caller's configuration, which verifies the callee's SPIFFE ID.
-fn caller(tls: &Value, way: Way) -> Value {
+fn caller(tls: &Value, route: CallRoute) -> Value {
     let mut tls = tls.clone();
     tls["validation_context"]["match_typed_subject_alt_names"] =
         json!([{"san_type": "URI", "matcher": {"exact": uri("db")}}]);
     let socket = json!({"name": "tls", "typed_config": {"@type": CLIENT_TLS, "common_tls_context": tls,
-        "sni": format!("db.default.dc1.internal.{CLUSTER}.consul")}});
-    bootstrap(way.local, &json!({"filters": [pass_on()]}), way.public, &socket)
+        "sni": format!("db.default.dc1.internal.{CLUSTER_ID}.consul")}});
+    bootstrap(route.local, &json!({"filters": [tcp_proxy_filter()]}), route.public, &socket)
 }
 
-fn pass_on() -> Value {
+fn tcp_proxy_filter() -> Value {
     json!({"name": "envoy.filters.network.tcp_proxy", "typed_config":
         {"@type": TCP_PROXY, "stat_prefix": "calls", "cluster": "next"}})
 }
 
-fn bootstrap(listens: u16, chain: &Value, next: u16, socket: &Value) -> Value {
-    let at = |port: u16| json!({"socket_address": {"address": "127.0.0.1", "port_value": port}});
-    let endpoint = json!({"endpoint": {"address": at(next)}});
+fn bootstrap(listen_port: u16, chain: &Value, upstream_port: u16, socket: &Value) -> Value {
+    let socket_address =
+        |port: u16| json!({"socket_address": {"address": "127.0.0.1", "port_value": port}});
+    let endpoint = json!({"endpoint": {"address": socket_address(upstream_port)}});
     let mut cluster = json!({"name": "next", "type": "STATIC", "connect_timeout": "5s",
         "load_assignment": {"cluster_name": "next", "endpoints": [{"lb_endpoints": [endpoint]}]}});
     if !socket.is_null() {
         cluster["transport_socket"] = socket.clone();
     }
     json!({"static_resources": {
-        "listeners": [{"name": "calls", "address": at(listens), "filter_chains": [chain]}],
+        "listeners": [{"name": "calls", "address": socket_address(listen_port), "filter_chains": [chain]}],
         "clusters": [cluster],
     }})
 }

@@ -21,9 +21,9 @@ pub mod usage;
 pub mod sampler;
 pub mod server;
 
-pub mod bed;
 pub mod catalog;
 mod envoy;
+pub mod harness;
 pub mod sidecars;
 
 pub mod cases;

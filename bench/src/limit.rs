@@ -22,40 +22,40 @@ pub const KEY_BYTES: usize = 266;
 /// Approximate size of a health response with 20 instances, in bytes.
 pub const HEALTH_BYTES: usize = 15_800;
 /// Approximate size of that response when gzipped, in bytes.
-pub const PACKED_HEALTH_BYTES: usize = 1_600;
+pub const GZIPPED_HEALTH_BYTES: usize = 1_600;
 
 /// Returns a request for a response of `bytes` bytes.
-pub fn fixed(bytes: usize) -> Vec<u8> {
+pub fn fixed_request(bytes: usize) -> Vec<u8> {
     request("GET", &format!("/fixed/{bytes}"), "")
 }
 
 /// Returns a request for `bytes` bytes that blocks until there have been more than `seen` wake-ups.
-/// See [`waking`].
-pub fn waiting(bytes: usize, seen: usize) -> Vec<u8> {
+/// See [`wake_request`].
+pub fn blocking_request(bytes: usize, seen: usize) -> Vec<u8> {
     request("GET", &format!("/waiting/{bytes}/{seen}"), "")
 }
 
 /// Returns a request that wakes all blocked readers.
-pub fn waking() -> Vec<u8> {
+pub fn wake_request() -> Vec<u8> {
     request("PUT", "/waking", "")
 }
 
 /// Returns a write that wakes all blocked readers once it is on disk.
 pub fn waking_write(body: &str) -> Vec<u8> {
-    request("PUT", relay::LANDING, body)
+    request("PUT", relay::RELAY_PATH, body)
 }
 
 /// Returns a write that is committed and then relayed to the baseline server on `port`, which
 /// commits it and wakes its readers.
-pub fn relayed(port: u16, body: &str) -> Vec<u8> {
+pub fn relayed_write(port: u16, body: &str) -> Vec<u8> {
     request("PUT", &format!("/relayed/{port}"), body)
 }
 
 /// Serves until the process exits.
-pub fn serve(http: u16, udp: u16, folder: &Path) -> Result<(), String> {
+pub fn serve(http: u16, udp: u16, dir: &Path) -> Result<(), String> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let runtime = runtime.map_err(|e| format!("cannot start the runtime: {e}"))?;
-    let log = Log::open(&folder.join("log")).map_err(|e| format!("cannot open the log: {e}"))?;
+    let log = Log::open(&dir.join("log")).map_err(|e| format!("cannot open the log: {e}"))?;
     runtime.block_on(async {
         let bound = TcpListener::bind((Ipv4Addr::LOCALHOST, http)).await;
         let listener = bound.map_err(|e| format!("port {http}: {e}"))?;

@@ -2,16 +2,16 @@
 //! other core to the server.
 
 mod connection;
-mod question;
+mod dns_query;
 mod reply;
 mod template;
 mod udp;
 
 pub use connection::Connection;
-pub use question::{Kind, Question};
+pub use dns_query::{DnsQuery, RecordType};
 pub use reply::Reply;
-pub use template::{Template, request, request_of_go};
-pub use udp::{ask, ask_repeatedly};
+pub use template::{Template, go_client_request, request};
+pub use udp::{drive_dns, query_once};
 
 use std::time::{Duration, Instant};
 
@@ -31,18 +31,18 @@ pub trait Job: Send + 'static {
 
 /// Throughput and latency of a load run.
 #[derive(Debug, Default)]
-pub struct Load {
+pub struct LoadStats {
     /// Number of validated responses.
-    pub answers: u64,
-    pub took: Duration,
+    pub responses: u64,
+    pub elapsed: Duration,
     /// Latency of each response, in microseconds.
     latencies: Vec<u32>,
 }
 
-impl Load {
+impl LoadStats {
     /// Returns the responses per second.
     pub fn rate(&self) -> f64 {
-        self.answers as f64 / self.took.as_secs_f64().max(1e-9)
+        self.responses as f64 / self.elapsed.as_secs_f64().max(1e-9)
     }
 
     /// Returns the latency percentile, in milliseconds.
@@ -50,13 +50,13 @@ impl Load {
         percentile(&mut self.latencies, percent).map_or(0.0, |us| f64::from(us) / 1000.0)
     }
 
-    fn note(&mut self, latency: Duration) {
-        self.answers += 1;
+    fn record(&mut self, latency: Duration) {
+        self.responses += 1;
         self.latencies.push(u32::try_from(latency.as_micros()).unwrap_or(u32::MAX));
     }
 
-    fn add(&mut self, other: &Self) {
-        self.answers += other.answers;
+    fn merge(&mut self, other: &Self) {
+        self.responses += other.responses;
         self.latencies.extend_from_slice(&other.latencies);
     }
 }
@@ -67,7 +67,7 @@ pub async fn drive<J: Job>(
     port: u16,
     jobs: Vec<J>,
     window: Duration,
-) -> Result<(Load, Vec<J>), String> {
+) -> Result<(LoadStats, Vec<J>), String> {
     let mut ready = Vec::with_capacity(jobs.len());
     for job in jobs {
         ready.push((Connection::open(port).await?, job));
@@ -77,29 +77,29 @@ pub async fn drive<J: Job>(
     for (connection, job) in ready {
         tasks.spawn(repeat(connection, job, start + window));
     }
-    let (mut load, mut jobs) = (Load::default(), Vec::new());
-    while let Some(ended) = tasks.join_next().await {
-        let (part, job) = ended.map_err(|e| format!("a client ended early: {e}"))??;
-        load.add(&part);
+    let (mut load, mut jobs) = (LoadStats::default(), Vec::new());
+    while let Some(finished) = tasks.join_next().await {
+        let (part, job) = finished.map_err(|e| format!("a client ended early: {e}"))??;
+        load.merge(&part);
         jobs.push(job);
     }
-    load.took = start.elapsed();
+    load.elapsed = start.elapsed();
     Ok((load, jobs))
 }
 
 async fn repeat<J: Job>(
     mut connection: Connection,
     mut job: J,
-    end: Instant,
-) -> Result<(Load, J), String> {
-    let mut load = Load::default();
+    deadline: Instant,
+) -> Result<(LoadStats, J), String> {
+    let mut load = LoadStats::default();
     let mut before = Instant::now();
     loop {
         let reply = connection.exchange(job.request()).await?;
         job.check(&reply)?;
         let now = Instant::now();
-        load.note(now - before);
-        if now >= end {
+        load.record(now - before);
+        if now >= deadline {
             return Ok((load, job));
         }
         before = now;

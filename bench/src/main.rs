@@ -7,30 +7,30 @@
 
 use std::process::ExitCode;
 
-use bench::arguments::{Plan, Request};
-use bench::bed::Bed;
+use bench::arguments::{BenchPlan, Invocation};
+use bench::harness::Harness;
 use bench::{limit, profile, rounds};
 use product_tests::project::root;
 
 fn main() -> ExitCode {
-    let words: Vec<String> = std::env::args().skip(1).collect();
-    let outcome = match Request::parse(&words) {
-        Ok(Request::Run(plan)) => run(&plan),
-        Ok(Request::Profile(plan)) => show(&plan),
-        Ok(Request::Serve(http, udp, folder)) => limit::serve(http, udp, &folder),
-        Err(why) => Err(why),
+    let args: Vec<String> = std::env::args().skip(1).collect();
+    let outcome = match Invocation::parse(&args) {
+        Ok(Invocation::Run(plan)) => run(&plan),
+        Ok(Invocation::Profile(plan)) => run_profile(&plan),
+        Ok(Invocation::Serve(http, udp, output_dir)) => limit::serve(http, udp, &output_dir),
+        Err(error) => Err(error),
     };
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
-        Err(why) => {
-            eprintln!("{why}");
+        Err(error) => {
+            eprintln!("{error}");
             ExitCode::FAILURE
         }
     }
 }
 
-fn run(plan: &Plan) -> Result<(), String> {
-    let results = rounds::run(plan, &bed(plan)?, &mut std::io::stderr())?;
+fn run(plan: &BenchPlan) -> Result<(), String> {
+    let results = rounds::run(plan, &create_harness(plan)?, &mut std::io::stderr())?;
     println!("{}", results.table());
     match results.failures().len() {
         0 => Ok(()),
@@ -38,18 +38,19 @@ fn run(plan: &Plan) -> Result<(), String> {
     }
 }
 
-fn show(plan: &Plan) -> Result<(), String> {
-    let report = profile::run(plan, &bed(plan)?, &folder())?;
+fn run_profile(plan: &BenchPlan) -> Result<(), String> {
+    let report = profile::run(plan, &create_harness(plan)?, &output_dir())?;
     println!("{report}");
     Ok(())
 }
 
 /// Returns a directory under `target`, which is on a real disk and ignored by git.
-fn folder() -> std::path::PathBuf {
+fn output_dir() -> std::path::PathBuf {
     root().join("target/bench")
 }
 
-fn bed(plan: &Plan) -> Result<Bed, String> {
-    let own = std::env::current_exe().map_err(|e| format!("cannot find this program: {e}"))?;
-    Bed::new(&folder(), &own, plan.window, plan.size)
+fn create_harness(plan: &BenchPlan) -> Result<Harness, String> {
+    let bench_binary =
+        std::env::current_exe().map_err(|e| format!("cannot find this program: {e}"))?;
+    Harness::new(&output_dir(), &bench_binary, plan.window, plan.size)
 }

@@ -10,7 +10,7 @@ pub struct Metric {
     pub id: &'static str,
     /// Row label, including the unit.
     pub label: &'static str,
-    pub target: Target,
+    pub target: Goal,
 }
 
 impl Metric {
@@ -29,7 +29,7 @@ impl Metric {
 
 /// Performance goal for the first binary, relative to another.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub enum Target {
+pub enum Goal {
     /// No goal; the metric is informational.
     None,
     /// At least this multiple of the other binary's value.
@@ -44,23 +44,23 @@ pub enum Target {
     Below(f64),
 }
 
-impl Target {
+impl Goal {
     /// Checks the medians against the goal. Returns `None` if there is nothing to compare with.
-    pub fn reached(self, first: f64, other: Option<f64>, limit: Option<f64>) -> Option<bool> {
-        let of_other = |share: f64| other.map(|other| other * share);
-        let of_limit = |share: f64| limit.map(|limit| limit * share);
+    pub fn is_reached(self, first: f64, other: Option<f64>, limit: Option<f64>) -> Option<bool> {
+        let scaled_other = |factor: f64| other.map(|other| other * factor);
+        let scaled_limit = |factor: f64| limit.map(|limit| limit * factor);
         match self {
             Self::None => None,
             Self::Below(bound) => Some(first <= bound),
-            Self::AtLeast(share) => of_other(share).map(|bound| first >= bound),
-            Self::AtMost(share) => of_other(share).map(|bound| first <= bound),
-            Self::AtLeastOrLimit(share, near) => either(
-                of_other(share).map(|bound| first >= bound),
-                of_limit(near).map(|bound| first >= bound),
+            Self::AtLeast(factor) => scaled_other(factor).map(|bound| first >= bound),
+            Self::AtMost(factor) => scaled_other(factor).map(|bound| first <= bound),
+            Self::AtLeastOrLimit(factor, limit_factor) => either(
+                scaled_other(factor).map(|bound| first >= bound),
+                scaled_limit(limit_factor).map(|bound| first >= bound),
             ),
-            Self::AtMostOrLimit(share, near) => either(
-                of_other(share).map(|bound| first <= bound),
-                of_limit(near).map(|bound| first <= bound),
+            Self::AtMostOrLimit(factor, limit_factor) => either(
+                scaled_other(factor).map(|bound| first <= bound),
+                scaled_limit(limit_factor).map(|bound| first <= bound),
             ),
         }
     }
@@ -69,13 +69,13 @@ impl Target {
     pub fn text(self) -> String {
         match self {
             Self::None => String::new(),
-            Self::AtLeast(share) => format!("≥ {share}×"),
-            Self::AtMost(share) => format!("≤ {}", fraction(share)),
-            Self::AtLeastOrLimit(share, near) => {
-                format!("≥ {share}×, or {:.0} % of the limit", near * 100.0)
+            Self::AtLeast(factor) => format!("≥ {factor}×"),
+            Self::AtMost(factor) => format!("≤ {}", fraction(factor)),
+            Self::AtLeastOrLimit(factor, limit_factor) => {
+                format!("≥ {factor}×, or {:.0} % of the limit", limit_factor * 100.0)
             }
-            Self::AtMostOrLimit(share, near) => {
-                format!("≤ {}, or {near}× the limit", fraction(share))
+            Self::AtMostOrLimit(factor, limit_factor) => {
+                format!("≤ {}, or {limit_factor}× the limit", fraction(factor))
             }
             Self::Below(bound) => format!("≤ {bound} (absolute)"),
         }
@@ -90,22 +90,22 @@ fn either(one: Option<bool>, two: Option<bool>) -> Option<bool> {
 }
 
 /// Formats a unit fraction as `1/3`, and anything else as a decimal.
-fn fraction(share: f64) -> String {
-    let parts = (1.0 / share).round();
-    if (parts * share - 1.0).abs() < 1e-9 && parts > 1.0 {
+fn fraction(factor: f64) -> String {
+    let parts = (1.0 / factor).round();
+    if (parts * factor - 1.0).abs() < 1e-9 && parts > 1.0 {
         format!("1/{parts}")
     } else {
-        format!("{share}")
+        format!("{factor}")
     }
 }
 
-const fn metric(case: Case, id: &'static str, label: &'static str, target: Target) -> Metric {
+const fn metric(case: Case, id: &'static str, label: &'static str, target: Goal) -> Metric {
     Metric { case, id, label, target }
 }
 
 /// Defines a metric that grows with `--size` and must not exceed the other binary's at any size.
 const fn cost(case: Case, id: &'static str, label: &'static str) -> Metric {
-    metric(case, id, label, Target::AtMost(1.0))
+    metric(case, id, label, Goal::AtMost(1.0))
 }
 
 /// All metrics, in table order.
@@ -114,149 +114,134 @@ pub const METRICS: &[Metric] = &[
         Case::Start,
         "first_write",
         "start to first acknowledged write, ms",
-        Target::AtMost(1.0 / 20.0),
+        Goal::AtMost(1.0 / 20.0),
     ),
-    metric(Case::Idle, "rss", "idle memory, MB", Target::AtMost(1.0 / 3.0)),
-    metric(Case::Idle, "cpu", "idle CPU, ms per s", Target::AtMost(1.0)),
-    metric(Case::Kv, "put_rate", "KV put, 64 clients, 128 B, per s", Target::AtLeast(1.7)),
-    metric(Case::Kv, "put_p99", "KV put, p99, ms", Target::AtMost(0.5)),
-    metric(Case::Kv, "put_cpu", "KV put, server CPU, µs each", Target::AtMost(0.5)),
-    metric(Case::Kv, "get_rate", "KV get, 64 clients, per s", Target::AtLeast(2.0)),
-    metric(Case::Kv, "get_p99", "KV get, p99, ms", Target::None),
-    metric(Case::Kv, "get_cpu", "KV get, server CPU, µs each", Target::None),
-    metric(Case::Lone, "p50", "one writer, 128 B, p50, ms", Target::AtMost(1.0)),
-    metric(Case::Lone, "cpu", "one writer, server CPU, µs each", Target::AtMost(1.0)),
-    metric(Case::Lone, "bytes", "one writer, written to disk, kB each", Target::AtMost(1.5)),
+    metric(Case::Idle, "rss", "idle memory, MB", Goal::AtMost(1.0 / 3.0)),
+    metric(Case::Idle, "cpu", "idle CPU, ms per s", Goal::AtMost(1.0)),
+    metric(Case::Kv, "put_rate", "KV put, 64 clients, 128 B, per s", Goal::AtLeast(1.7)),
+    metric(Case::Kv, "put_p99", "KV put, p99, ms", Goal::AtMost(0.5)),
+    metric(Case::Kv, "put_cpu", "KV put, server CPU, µs each", Goal::AtMost(0.5)),
+    metric(Case::Kv, "get_rate", "KV get, 64 clients, per s", Goal::AtLeast(2.0)),
+    metric(Case::Kv, "get_p99", "KV get, p99, ms", Goal::None),
+    metric(Case::Kv, "get_cpu", "KV get, server CPU, µs each", Goal::None),
+    metric(Case::Lone, "p50", "one writer, 128 B, p50, ms", Goal::AtMost(1.0)),
+    metric(Case::Lone, "cpu", "one writer, server CPU, µs each", Goal::AtMost(1.0)),
+    metric(Case::Lone, "bytes", "one writer, written to disk, kB each", Goal::AtMost(1.5)),
     metric(
         Case::Snapshots,
         "instances",
         "max write latency while registering instances, ms",
-        Target::Below(50.0),
+        Goal::Below(50.0),
     ),
-    metric(
-        Case::Snapshots,
-        "keys",
-        "max write latency while loading keys, ms",
-        Target::Below(50.0),
-    ),
+    metric(Case::Snapshots, "keys", "max write latency while loading keys, ms", Goal::Below(50.0)),
     metric(
         Case::Snapshots,
         "longest",
         "max write latency during snapshots, ms",
-        Target::AtMostOrLimit(1.0 / 3.0, 2.0),
+        Goal::AtMostOrLimit(1.0 / 3.0, 2.0),
     ),
-    metric(Case::Txn, "rate", "transaction of 64 keys, 16 clients, per s", Target::AtLeast(3.0)),
-    metric(Case::Txn, "p99", "transaction of 64 keys, p99, ms", Target::None),
-    metric(Case::Txn, "cpu", "transaction of 64 keys, server CPU, µs each", Target::AtMost(1.0)),
+    metric(Case::Txn, "rate", "transaction of 64 keys, 16 clients, per s", Goal::AtLeast(3.0)),
+    metric(Case::Txn, "p99", "transaction of 64 keys, p99, ms", Goal::None),
+    metric(Case::Txn, "cpu", "transaction of 64 keys, server CPU, µs each", Goal::AtMost(1.0)),
     metric(
         Case::Session,
         "rate",
         "session create or destroy, 64 clients, per s",
-        Target::AtLeast(3.0),
+        Goal::AtLeast(3.0),
     ),
-    metric(Case::Session, "p99", "session create or destroy, p99, ms", Target::None),
+    metric(Case::Session, "p99", "session create or destroy, p99, ms", Goal::None),
     metric(
         Case::Session,
         "cpu",
         "session create or destroy, server CPU, µs each",
-        Target::AtMost(1.0),
+        Goal::AtMost(1.0),
     ),
-    metric(Case::Lock, "hand_over", "lock handover, p50, ms", Target::AtMost(0.5)),
+    metric(Case::Lock, "hand_over", "lock handover, p50, ms", Goal::AtMost(0.5)),
     metric(
         Case::Expiry,
         "longest",
         "max write latency while 10,000 sessions expire, ms",
-        Target::Below(50.0),
+        Goal::Below(50.0),
     ),
-    metric(Case::Register, "rate", "catalog register, 64 clients, per s", Target::AtLeast(3.0)),
-    metric(Case::Register, "p99", "catalog register, p99, ms", Target::None),
-    metric(Case::Register, "cpu", "catalog register, server CPU, µs each", Target::None),
+    metric(Case::Register, "rate", "catalog register, 64 clients, per s", Goal::AtLeast(3.0)),
+    metric(Case::Register, "p99", "catalog register, p99, ms", Goal::None),
+    metric(Case::Register, "cpu", "catalog register, server CPU, µs each", Goal::None),
     metric(
         Case::Health,
         "rate",
         "health of 20 instances, 64 clients, per s",
-        Target::AtLeastOrLimit(4.0, 0.85),
+        Goal::AtLeastOrLimit(4.0, 0.85),
     ),
-    metric(Case::Health, "p99", "health of 20 instances, p99, ms", Target::None),
-    metric(Case::Health, "cpu", "health of 20 instances, server CPU, µs each", Target::AtMost(0.1)),
+    metric(Case::Health, "p99", "health of 20 instances, p99, ms", Goal::None),
+    metric(Case::Health, "cpu", "health of 20 instances, server CPU, µs each", Goal::AtMost(0.1)),
     metric(
         Case::Health,
         "go_rate",
         "health of 20 instances, gzip, per s",
-        Target::AtLeastOrLimit(4.0, 0.85),
+        Goal::AtLeastOrLimit(4.0, 0.85),
     ),
     metric(
         Case::Health,
         "go_cpu",
         "health of 20 instances, gzip, server CPU, µs each",
-        Target::AtMost(0.1),
+        Goal::AtMost(0.1),
     ),
-    metric(Case::Health, "go_size", "health of 20 instances, gzip, bytes", Target::AtMost(1.1)),
+    metric(Case::Health, "go_size", "health of 20 instances, gzip, bytes", Goal::AtMost(1.1)),
     metric(
         Case::Tokens,
         "cpu",
         "health with 10,000 tokens, server CPU, µs each",
-        Target::AtMost(0.1),
+        Goal::AtMost(0.1),
     ),
     metric(
         Case::Tokens,
         "share",
         "health with 10,000 tokens, CPU relative to ACLs disabled",
-        Target::Below(1.2),
+        Goal::Below(1.2),
     ),
-    metric(Case::Dns, "a_rate", "DNS A, 32 clients, per s", Target::AtLeast(3.0)),
-    metric(Case::Dns, "a_cpu", "DNS A, server CPU, µs each", Target::AtMost(1.0 / 6.0)),
-    metric(Case::Dns, "srv_rate", "DNS SRV, 32 clients, per s", Target::AtLeast(3.0)),
-    metric(Case::Dns, "srv_cpu", "DNS SRV, server CPU, µs each", Target::AtMost(1.0 / 6.0)),
+    metric(Case::Dns, "a_rate", "DNS A, 32 clients, per s", Goal::AtLeast(3.0)),
+    metric(Case::Dns, "a_cpu", "DNS A, server CPU, µs each", Goal::AtMost(1.0 / 6.0)),
+    metric(Case::Dns, "srv_rate", "DNS SRV, 32 clients, per s", Goal::AtLeast(3.0)),
+    metric(Case::Dns, "srv_cpu", "DNS SRV, server CPU, µs each", Goal::AtMost(1.0 / 6.0)),
     metric(
         Case::Readers,
         "last_wake",
         "2,000 blocked readers, time to wake all, ms",
-        Target::AtMostOrLimit(1.0 / 3.0, 1.3),
+        Goal::AtMostOrLimit(1.0 / 3.0, 1.3),
     ),
-    metric(Case::Readers, "memory", "2,000 blocked readers, memory, kB each", Target::AtMost(0.5)),
-    metric(
-        Case::Readers,
-        "cpu",
-        "2,000 blocked readers, waking, server CPU, µs each",
-        Target::None,
-    ),
+    metric(Case::Readers, "memory", "2,000 blocked readers, memory, kB each", Goal::AtMost(0.5)),
+    metric(Case::Readers, "cpu", "2,000 blocked readers, waking, server CPU, µs each", Goal::None),
     metric(
         Case::Peering,
         "active",
         "peering, establish to ACTIVE on both sides, ms",
-        Target::Below(200.0),
+        Goal::Below(200.0),
     ),
     metric(
         Case::Peering,
         "sync",
         "peering, sync of 200 services with 20 instances, ms",
-        Target::AtMost(1.0 / 8.0),
+        Goal::AtMost(1.0 / 8.0),
     ),
-    metric(Case::Peering, "sync_cpu", "peering, sync, CPU per side, ms", Target::AtMost(1.0 / 8.0)),
-    metric(
-        Case::Peering,
-        "sync_rss",
-        "peering, memory per side after sync, MB",
-        Target::AtMost(0.4),
-    ),
+    metric(Case::Peering, "sync_cpu", "peering, sync, CPU per side, ms", Goal::AtMost(1.0 / 8.0)),
+    metric(Case::Peering, "sync_rss", "peering, memory per side after sync, MB", Goal::AtMost(0.4)),
     metric(
         Case::Peering,
         "change",
         "peering, one change to a blocked reader at the peer, p50, ms",
-        Target::AtMost(1.0 / 3.0),
+        Goal::AtMost(1.0 / 3.0),
     ),
     metric(
         Case::Calls,
         "first",
         "sidecars, start to first successful call, ms",
-        Target::Below(1000.0),
+        Goal::Below(1000.0),
     ),
-    metric(Case::Calls, "rate", "sidecars, 64 callers, responses per s", Target::AtLeast(1.0)),
-    metric(Case::Calls, "p99", "sidecars, 64 callers, p99, ms", Target::AtMost(1.0)),
-    metric(Case::Calls, "cpu", "sidecars, CPU of both, µs per call", Target::None),
-    metric(Case::Calls, "stream", "sidecars, one stream, MB per s", Target::AtLeast(1.0)),
-    metric(Case::Calls, "rss", "sidecars, memory of both, MB", Target::AtMost(1.0 / 3.0)),
+    metric(Case::Calls, "rate", "sidecars, 64 callers, responses per s", Goal::AtLeast(1.0)),
+    metric(Case::Calls, "p99", "sidecars, 64 callers, p99, ms", Goal::AtMost(1.0)),
+    metric(Case::Calls, "cpu", "sidecars, CPU of both, µs per call", Goal::None),
+    metric(Case::Calls, "stream", "sidecars, one stream, MB per s", Goal::AtLeast(1.0)),
+    metric(Case::Calls, "rss", "sidecars, memory of both, MB", Goal::AtMost(1.0 / 3.0)),
     cost(Case::Growth, "instance", "growth, add an exported instance, CPU, µs"),
     cost(Case::Growth, "critical", "growth, critical checks, CPU, µs"),
     cost(Case::Growth, "nodes", "growth, UI node list, CPU, µs"),
@@ -288,41 +273,42 @@ mod tests {
 
     #[test]
     fn goal_bounds_are_inclusive() {
-        assert_eq!(Target::AtLeast(2.0).reached(20.0, Some(10.0), None), Some(true));
-        assert_eq!(Target::AtLeast(2.0).reached(19.0, Some(10.0), None), Some(false));
-        assert_eq!(Target::AtMost(0.5).reached(5.0, Some(10.0), None), Some(true));
-        assert_eq!(Target::AtMost(0.5).reached(6.0, Some(10.0), None), Some(false));
-        assert_eq!(Target::AtMost(0.5).reached(6.0, None, Some(1.0)), None);
-        assert_eq!(Target::Below(200.0).reached(201.0, None, None), Some(false));
-        assert_eq!(Target::None.reached(1.0, Some(1.0), Some(1.0)), None);
+        assert_eq!(Goal::AtLeast(2.0).is_reached(20.0, Some(10.0), None), Some(true));
+        assert_eq!(Goal::AtLeast(2.0).is_reached(19.0, Some(10.0), None), Some(false));
+        assert_eq!(Goal::AtMost(0.5).is_reached(5.0, Some(10.0), None), Some(true));
+        assert_eq!(Goal::AtMost(0.5).is_reached(6.0, Some(10.0), None), Some(false));
+        assert_eq!(Goal::AtMost(0.5).is_reached(6.0, None, Some(1.0)), None);
+        assert_eq!(Goal::Below(200.0).is_reached(201.0, None, None), Some(false));
+        assert_eq!(Goal::None.is_reached(1.0, Some(1.0), Some(1.0)), None);
     }
 
     #[test]
     fn goal_can_be_met_relative_to_baseline() {
-        let target = Target::AtLeastOrLimit(4.0, 0.85);
-        assert_eq!(target.reached(90.0, Some(50.0), Some(100.0)), Some(true));
-        assert_eq!(target.reached(80.0, Some(50.0), Some(100.0)), Some(false));
-        assert_eq!(target.reached(80.0, Some(20.0), Some(100.0)), Some(true));
-        let target = Target::AtMostOrLimit(0.5, 1.3);
-        assert_eq!(target.reached(13.0, Some(20.0), Some(10.0)), Some(true));
-        assert_eq!(target.reached(14.0, Some(20.0), Some(10.0)), Some(false));
+        let target = Goal::AtLeastOrLimit(4.0, 0.85);
+        assert_eq!(target.is_reached(90.0, Some(50.0), Some(100.0)), Some(true));
+        assert_eq!(target.is_reached(80.0, Some(50.0), Some(100.0)), Some(false));
+        assert_eq!(target.is_reached(80.0, Some(20.0), Some(100.0)), Some(true));
+        let target = Goal::AtMostOrLimit(0.5, 1.3);
+        assert_eq!(target.is_reached(13.0, Some(20.0), Some(10.0)), Some(true));
+        assert_eq!(target.is_reached(14.0, Some(20.0), Some(10.0)), Some(false));
     }
 
     #[test]
     fn formats_goals() {
-        assert_eq!(Target::AtMost(1.0 / 3.0).text(), "≤ 1/3");
-        assert_eq!(Target::AtMost(0.4).text(), "≤ 0.4");
-        assert_eq!(Target::AtMost(1.0).text(), "≤ 1");
-        assert_eq!(Target::AtLeast(1.7).text(), "≥ 1.7×");
-        assert_eq!(Target::AtLeast(3.0).text(), "≥ 3×");
-        assert_eq!(Target::AtMostOrLimit(1.0 / 3.0, 1.3).text(), "≤ 1/3, or 1.3× the limit");
+        assert_eq!(Goal::AtMost(1.0 / 3.0).text(), "≤ 1/3");
+        assert_eq!(Goal::AtMost(0.4).text(), "≤ 0.4");
+        assert_eq!(Goal::AtMost(1.0).text(), "≤ 1");
+        assert_eq!(Goal::AtLeast(1.7).text(), "≥ 1.7×");
+        assert_eq!(Goal::AtLeast(3.0).text(), "≥ 3×");
+        assert_eq!(Goal::AtMostOrLimit(1.0 / 3.0, 1.3).text(), "≤ 1/3, or 1.3× the limit");
     }
 
     #[test]
     fn metric_ids_are_unique_per_case() {
-        for (at, metric) in METRICS.iter().enumerate() {
-            let again = METRICS[..at].iter().any(|m| (m.case, m.id) == (metric.case, metric.id));
-            assert!(!again, "{metric:?}");
+        for (index, metric) in METRICS.iter().enumerate() {
+            let is_duplicate =
+                METRICS[..index].iter().any(|m| (m.case, m.id) == (metric.case, metric.id));
+            assert!(!is_duplicate, "{metric:?}");
         }
     }
 }

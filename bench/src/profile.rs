@@ -9,34 +9,34 @@ use std::fmt::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use crate::arguments::Plan;
-use crate::bed::{Bed, Maker};
+use crate::arguments::BenchPlan;
+use crate::harness::{Harness, Target};
 use crate::{cases, rounds, sampler};
 
 /// Number of functions listed by self time.
-const SHOWN: usize = 30;
+const MAX_LISTED_FUNCTIONS: usize = 30;
 
 /// Runs the plan's case once and returns a report for each of its servers. Folded stacks are
-/// written under `folder`.
-pub fn run(plan: &Plan, bed: &Bed, folder: &Path) -> Result<String, String> {
+/// written under `dir`.
+pub fn run(plan: &BenchPlan, harness: &Harness, dir: &Path) -> Result<String, String> {
     let (Some(subject), Some(case)) = (plan.subjects.first(), plan.cases.first()) else {
         return Err("nothing to profile".to_owned());
     };
-    let folder = folder.join(format!("profile-{}", case.name()));
-    if folder.exists() {
-        std::fs::remove_dir_all(&folder).map_err(|e| format!("{}: {e}", folder.display()))?;
+    let dir = dir.join(format!("profile-{}", case.name()));
+    if dir.exists() {
+        std::fs::remove_dir_all(&dir).map_err(|e| format!("{}: {e}", dir.display()))?;
     }
     let binary = subject.binary.canonicalize();
     let binary = binary.map_err(|e| format!("{}: {e}", subject.binary.display()))?;
-    bed.sample_into(&folder);
-    let maker = Maker::Consul(subject.name.clone(), binary);
-    let numbers = rounds::runtime()?.block_on(cases::run(*case, bed, &maker))?;
+    harness.enable_profiling(&dir);
+    let target = Target::Consul(subject.name.clone(), binary);
+    let measurements = rounds::runtime()?.block_on(cases::run(*case, harness, &target))?;
     let mut report = format!("{}, case {}:", subject.name, case.name());
-    for (id, number) in numbers {
+    for (id, number) in measurements {
         let _ = write!(report, " {id} {number:.2}");
     }
     report.push('\n');
-    for threads in files(&folder, "threads")? {
+    for threads in files(&dir, "threads")? {
         report += &section(&threads)?;
     }
     Ok(report)
@@ -46,17 +46,17 @@ fn section(threads: &Path) -> Result<String, String> {
     let text = std::fs::read_to_string(threads).map_err(|e| format!("{threads:?}: {e}"))?;
     let node = threads.file_stem().unwrap_or_default().to_string_lossy();
     let mut report = format!("\n{node}, CPU time by thread name:\n{text}");
-    if !sampler::is_present() {
+    if !sampler::has_perf() {
         report += "perf is not installed, so there is no breakdown by function.\n";
         return Ok(report);
     }
-    let stacks = Stacks::read(&script(&threads.with_extension("perf"))?);
+    let stacks = Stacks::parse(&perf_script(&threads.with_extension("perf"))?);
     let folded = threads.with_extension("folded");
     std::fs::write(&folded, stacks.folded()).map_err(|e| format!("{folded:?}: {e}"))?;
     let _ = writeln!(report, "\n{} samples. Self time:", stacks.samples());
-    report += &list(&stacks.own(SHOWN), stacks.samples());
+    report += &list(&stacks.by_self_time(MAX_LISTED_FUNCTIONS), stacks.samples());
     let _ = writeln!(report, "\nTotal time, including callees:");
-    report += &list(&stacks.with_callees(2 * SHOWN), stacks.samples());
+    report += &list(&stacks.by_total_time(2 * MAX_LISTED_FUNCTIONS), stacks.samples());
     let _ = writeln!(report, "\nFolded stacks, for any flame graph viewer: {}", folded.display());
     Ok(report)
 }
@@ -68,7 +68,7 @@ fn list(functions: &[(String, u64)], samples: u64) -> String {
 }
 
 /// Returns the `perf script` output for a recording.
-fn script(file: &Path) -> Result<String, String> {
+fn perf_script(file: &Path) -> Result<String, String> {
     let output = Command::new("perf")
         .args(["script", "--no-inline", "-F", "comm,ip,sym", "-i"])
         .arg(file)
@@ -82,8 +82,8 @@ fn script(file: &Path) -> Result<String, String> {
     }
 }
 
-fn files(folder: &Path, extension: &str) -> Result<Vec<PathBuf>, String> {
-    let entries = std::fs::read_dir(folder).map_err(|e| format!("{}: {e}", folder.display()))?;
+fn files(dir: &Path, extension: &str) -> Result<Vec<PathBuf>, String> {
+    let entries = std::fs::read_dir(dir).map_err(|e| format!("{}: {e}", dir.display()))?;
     let paths = entries.flatten().map(|entry| entry.path());
     let mut found: Vec<PathBuf> =
         paths.filter(|path| path.extension() == Some(OsStr::new(extension))).collect();

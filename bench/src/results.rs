@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use crate::case::Case;
-use crate::metric::{METRICS, Metric, Target};
+use crate::metric::{Goal, METRICS, Metric};
 use crate::statistics::Summary;
 
 /// Measurements and failures of all rounds.
@@ -12,7 +12,7 @@ use crate::statistics::Summary;
 pub struct Results {
     /// Subjects in command-line order, followed by the baseline.
     columns: Vec<String>,
-    numbers: BTreeMap<(Case, &'static str, String), Vec<f64>>,
+    values: BTreeMap<(Case, &'static str, String), Vec<f64>>,
     failures: Vec<String>,
 }
 
@@ -24,15 +24,15 @@ impl Results {
     }
 
     /// Records the measurements from one run of a case.
-    pub fn add(&mut self, case: Case, column: &str, numbers: Vec<(&'static str, f64)>) {
-        for (id, number) in numbers {
-            self.numbers.entry((case, id, column.to_owned())).or_default().push(number);
+    pub fn record(&mut self, case: Case, column: &str, values: Vec<(&'static str, f64)>) {
+        for (id, value) in values {
+            self.values.entry((case, id, column.to_owned())).or_default().push(value);
         }
     }
 
     /// Records a failed run of a case.
-    pub fn add_failure(&mut self, why: String) {
-        self.failures.push(why);
+    pub fn add_failure(&mut self, error: String) {
+        self.failures.push(error);
     }
 
     pub fn failures(&self) -> &[String] {
@@ -41,11 +41,11 @@ impl Results {
 
     /// Returns the number of rounds that reported this metric.
     pub fn count(&self, case: Case, id: &'static str, column: &str) -> usize {
-        self.numbers.get(&(case, id, column.to_owned())).map_or(0, Vec::len)
+        self.values.get(&(case, id, column.to_owned())).map_or(0, Vec::len)
     }
 
     fn summary(&self, metric: &Metric, column: &str) -> Option<Summary> {
-        Summary::of(self.numbers.get(&(metric.case, metric.id, column.to_owned()))?)
+        Summary::from_values(self.values.get(&(metric.case, metric.id, column.to_owned()))?)
     }
 
     /// Renders a Markdown table with medians and ranges, the first binary's ratio to each other
@@ -56,12 +56,12 @@ impl Results {
             Some((first, others)) => (first.as_str(), others),
             None => return String::new(),
         };
-        let mut heads: Vec<String> = vec!["measurement".to_owned()];
-        heads.extend(self.columns.iter().cloned());
-        heads.extend(others.iter().map(|other| format!("{first}/{other}")));
-        heads.extend(["target", "reached"].map(str::to_owned));
-        let mut text = line(&heads);
-        text += &line(&vec!["---".to_owned(); heads.len()]);
+        let mut headings: Vec<String> = vec!["measurement".to_owned()];
+        headings.extend(self.columns.iter().cloned());
+        headings.extend(others.iter().map(|other| format!("{first}/{other}")));
+        headings.extend(["target", "reached"].map(str::to_owned));
+        let mut text = line(&headings);
+        text += &line(&vec!["---".to_owned(); headings.len()]);
         for metric in METRICS {
             let found: Vec<_> =
                 self.columns.iter().map(|name| self.summary(metric, name)).collect();
@@ -69,20 +69,20 @@ impl Results {
                 text += &line(&row(metric, &found, others.len()));
             }
         }
-        for why in &self.failures {
+        for error in &self.failures {
             // List failures, since a failed case may have been fast only because it was wrong.
-            let _ = writeln!(text, "\nFailed: {why}");
+            let _ = writeln!(text, "\nFailed: {error}");
         }
         text
     }
 }
 
 fn row(metric: &Metric, found: &[Option<Summary>], others: usize) -> Vec<String> {
-    let median = |at: usize| found.get(at).copied().flatten().map(|summary| summary.median);
+    let median = |index: usize| found.get(index).copied().flatten().map(|summary| summary.median);
     let (first, limit) = (median(0), median(others + 1));
     let mut cells = vec![metric.label.to_owned()];
     cells.extend(found.iter().map(|summary| summary.map_or_else(|| "–".to_owned(), cell)));
-    cells.extend((1..=others).map(|at| match (first, median(at)) {
+    cells.extend((1..=others).map(|index| match (first, median(index)) {
         (Some(first), Some(other)) if other != 0.0 => format!("{:.3}", first / other),
         _ => "–".to_owned(),
     }));
@@ -90,11 +90,11 @@ fn row(metric: &Metric, found: &[Option<Summary>], others: usize) -> Vec<String>
     let verdicts: Vec<bool> = match first {
         // An absolute goal needs no other binary.
         Some(first) if others == 0 => {
-            metric.target.reached(first, None, limit).into_iter().collect()
+            metric.target.is_reached(first, None, limit).into_iter().collect()
         }
-        Some(first) => {
-            (1..=others).filter_map(|at| metric.target.reached(first, median(at), limit)).collect()
-        }
+        Some(first) => (1..=others)
+            .filter_map(|index| metric.target.is_reached(first, median(index), limit))
+            .collect(),
         None => Vec::new(),
     };
     let mark = match verdicts.as_slice() {
@@ -102,17 +102,17 @@ fn row(metric: &Metric, found: &[Option<Summary>], others: usize) -> Vec<String>
         all if all.iter().all(|reached| *reached) => "yes",
         _ => "**no**",
     };
-    cells.push(if metric.target == Target::None { "" } else { mark }.to_owned());
+    cells.push(if metric.target == Goal::None { "" } else { mark }.to_owned());
     cells
 }
 
 fn cell(summary: Summary) -> String {
-    let Summary { median, least, most } = summary;
-    format!("{} ({}..{})", number(median), number(least), number(most))
+    let Summary { median, min, max } = summary;
+    format!("{} ({}..{})", format_number(median), format_number(min), format_number(max))
 }
 
 /// Formats a value with about three significant digits.
-fn number(value: f64) -> String {
+fn format_number(value: f64) -> String {
     match value.abs() {
         v if v >= 100.0 => format!("{value:.0}"),
         v if v >= 10.0 => format!("{value:.1}"),
@@ -128,32 +128,32 @@ fn line(cells: &[String]) -> String {
 mod tests {
     use super::*;
 
-    fn two(ours: &[f64], other: &[f64]) -> Results {
+    fn results_for(ours: &[f64], other: &[f64]) -> Results {
         let mut results = Results::new(["ours", "other"].map(str::to_owned).into_iter());
-        for number in ours {
-            results.add(Case::Kv, "get_rate", vec![("get_rate", *number)]);
-            results.add(Case::Kv, "ours", vec![("get_rate", *number)]);
+        for value in ours {
+            results.record(Case::Kv, "get_rate", vec![("get_rate", *value)]);
+            results.record(Case::Kv, "ours", vec![("get_rate", *value)]);
         }
-        for number in other {
-            results.add(Case::Kv, "other", vec![("get_rate", *number)]);
+        for value in other {
+            results.record(Case::Kv, "other", vec![("get_rate", *value)]);
         }
         results
     }
 
     #[test]
     fn row_shows_median_range_ratio_and_verdict() {
-        let table = two(&[30.0, 10.0, 20.0], &[9.0, 11.0, 10.0]).table();
+        let table = results_for(&[30.0, 10.0, 20.0], &[9.0, 11.0, 10.0]).table();
         let last = table.lines().last().unwrap();
         assert_eq!(
             last,
             "| KV get, 64 clients, per s | 20.0 (10.0..30.0) | 10.0 (9.00..11.0) | – | 2.000 | ≥ 2× | yes |"
         );
-        assert!(two(&[19.0], &[10.0]).table().contains("| **no** |"));
+        assert!(results_for(&[19.0], &[10.0]).table().contains("| **no** |"));
     }
 
     #[test]
     fn missing_measurement_leaves_cells_blank() {
-        let table = two(&[19.0], &[]).table();
+        let table = results_for(&[19.0], &[]).table();
         assert!(
             table.lines().last().unwrap().ends_with("| 19.0 (19.0..19.0) | – | – | – | ≥ 2× |  |")
         );
@@ -161,7 +161,7 @@ mod tests {
 
     #[test]
     fn lists_failures_below_table() {
-        let mut results = two(&[1.0], &[1.0]);
+        let mut results = results_for(&[1.0], &[1.0]);
         results.add_failure("other, dns: wrong".to_owned());
         assert!(results.table().ends_with("\nFailed: other, dns: wrong\n"));
     }

@@ -3,46 +3,50 @@
 
 use std::io::Write;
 
-use crate::arguments::{ENVOY, Plan};
-use crate::bed::{Bed, Maker};
+use crate::arguments::{BenchPlan, ENVOY};
 use crate::cases;
+use crate::harness::{Harness, Target};
 use crate::results::Results;
 
-/// Runs the plan, writing progress to `say`. A failed case is recorded and the run continues.
-pub fn run(plan: &Plan, bed: &Bed, say: &mut dyn Write) -> Result<Results, String> {
-    let mut makers = Vec::new();
+/// Runs the plan, writing progress to `progress`. A failed case is recorded and the run continues.
+pub fn run(
+    plan: &BenchPlan,
+    harness: &Harness,
+    progress: &mut dyn Write,
+) -> Result<Results, String> {
+    let mut targets = Vec::new();
     for subject in &plan.subjects {
         let binary = subject.binary.canonicalize();
         let binary = binary.map_err(|e| format!("{}: {e}", subject.binary.display()))?;
         let name = subject.name.clone();
-        makers.push(match name.as_str() {
-            ENVOY => Maker::Envoy(name, binary),
-            _ => Maker::Consul(name, binary),
+        targets.push(match name.as_str() {
+            ENVOY => Target::Envoy(name, binary),
+            _ => Target::Consul(name, binary),
         });
     }
-    makers.push(Maker::Limit);
+    targets.push(Target::Limit);
     let mut results = Results::new(plan.subjects.iter().map(|subject| subject.name.clone()));
     let runtime = runtime()?;
     for round in 1..=plan.rounds {
         for case in &plan.cases {
-            for maker in makers.iter().filter(|maker| maker.runs(*case)) {
-                let place = format!("round {round}, {}, {}", case.name(), maker.name());
-                let line = match runtime.block_on(cases::run(*case, bed, maker)) {
-                    Ok(numbers) => {
-                        let line = format!("{place}: {}", listed(&numbers));
-                        results.add(*case, maker.name(), numbers);
+            for target in targets.iter().filter(|target| target.supports(*case)) {
+                let context = format!("round {round}, {}, {}", case.name(), target.name());
+                let line = match runtime.block_on(cases::run(*case, harness, target)) {
+                    Ok(measurements) => {
+                        let line = format!("{context}: {}", format_measurements(&measurements));
+                        results.record(*case, target.name(), measurements);
                         line
                     }
-                    Err(why) => {
-                        let why = format!("{place}: {why}");
-                        results.add_failure(why.clone());
-                        why
+                    Err(error) => {
+                        let error = format!("{context}: {error}");
+                        results.add_failure(error.clone());
+                        error
                     }
                 };
-                writeln!(say, "{line}").map_err(|e| format!("cannot print: {e}"))?;
+                writeln!(progress, "{line}").map_err(|e| format!("cannot print: {e}"))?;
             }
             // Rotate the order so that no binary always runs first.
-            makers.rotate_left(1);
+            targets.rotate_left(1);
         }
     }
     Ok(results)
@@ -54,7 +58,7 @@ pub(crate) fn runtime() -> Result<tokio::runtime::Runtime, String> {
     runtime.map_err(|e| format!("cannot start the runtime: {e}"))
 }
 
-fn listed(numbers: &[(&'static str, f64)]) -> String {
-    let parts: Vec<String> = numbers.iter().map(|(id, n)| format!("{id} {n:.2}")).collect();
+fn format_measurements(measurements: &[(&'static str, f64)]) -> String {
+    let parts: Vec<String> = measurements.iter().map(|(id, n)| format!("{id} {n:.2}")).collect();
     parts.join(", ")
 }

@@ -13,9 +13,9 @@ use crate::usage;
 /// Samples per second of CPU time. It is not a round number, to avoid lockstep with timers.
 const FREQUENCY: &str = "299";
 /// DWARF unwinding from 16 KiB stack copies, because release builds have no frame pointers.
-const STACK: &str = "dwarf,16384";
+const CALL_GRAPH_MODE: &str = "dwarf,16384";
 /// Time allowed for perf to write its data.
-const FLUSH: Duration = Duration::from_secs(30);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A profiler attached to one server.
 #[derive(Debug)]
@@ -25,46 +25,50 @@ pub struct Sampler {
 }
 
 impl Sampler {
-    /// Starts profiling. Output goes to `NODE.perf` and `NODE.threads` in `folder`.
-    pub fn start(
-        scratch: &Scratch,
-        folder: &Path,
-        node: &str,
-        server: u32,
-    ) -> Result<Self, String> {
-        std::fs::create_dir_all(folder).map_err(|e| format!("{}: {e}", folder.display()))?;
-        let perf = if is_present() {
+    /// Starts profiling. Output goes to `NODE.perf` and `NODE.threads` in `dir`.
+    pub fn start(scratch: &Scratch, dir: &Path, node: &str, pid: u32) -> Result<Self, String> {
+        std::fs::create_dir_all(dir).map_err(|e| format!("{}: {e}", dir.display()))?;
+        let perf = if has_perf() {
             let mut command = Command::new("perf");
             command
-                .args(["record", "-q", "-e", "cpu-clock", "-F", FREQUENCY, "--call-graph", STACK])
-                .args(["-p", &server.to_string(), "-o"])
-                .arg(folder.join(format!("{node}.perf")));
+                .args([
+                    "record",
+                    "-q",
+                    "-e",
+                    "cpu-clock",
+                    "-F",
+                    FREQUENCY,
+                    "--call-graph",
+                    CALL_GRAPH_MODE,
+                ])
+                .args(["-p", &pid.to_string(), "-o"])
+                .arg(dir.join(format!("{node}.perf")));
             let name = format!("{node}-perf");
             Some(scratch.spawn(&name, command).map_err(|e| format!("cannot start perf: {e}"))?)
         } else {
             None
         };
-        Ok(Self { perf, threads: folder.join(format!("{node}.threads")) })
+        Ok(Self { perf, threads: dir.join(format!("{node}.threads")) })
     }
 
     /// Stops profiling. The server must still be running.
-    pub fn finish(mut self, server: u32) -> Result<(), String> {
+    pub fn finish(mut self, pid: u32) -> Result<(), String> {
         let mut text = String::new();
-        for (name, used) in usage::by_thread(server)? {
+        for (name, used) in usage::by_thread(pid)? {
             let _ = writeln!(text, "{:>8} ms  {name}", used.as_millis());
         }
         std::fs::write(&self.threads, text)
             .map_err(|e| format!("{}: {e}", self.threads.display()))?;
         if let Some(perf) = &mut self.perf {
             perf.signal("INT").map_err(|e| format!("cannot stop perf: {e}"))?;
-            perf.wait(FLUSH)?;
+            perf.wait(FLUSH_TIMEOUT)?;
         }
         Ok(())
     }
 }
 
 /// Returns `true` if `perf` is installed.
-pub fn is_present() -> bool {
+pub fn has_perf() -> bool {
     let mut version = Command::new("perf");
     version.arg("--version").stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     version.status().is_ok_and(|status| status.success())

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use product_tests::agent::Plan;
+use product_tests::agent::AgentSpec;
 use product_tests::log;
-use product_tests::poll::PATIENCE;
+use product_tests::poll::WAIT_TIMEOUT;
 use product_tests::process::Process;
 use serde_json::Value;
 use tokio::time::{sleep, timeout};
@@ -16,16 +16,16 @@ use crate::sampler::Sampler;
 use crate::usage;
 
 /// Interval between attempts at the first write.
-const ATTEMPT: Duration = Duration::from_millis(2);
+const RETRY_INTERVAL: Duration = Duration::from_millis(2);
 /// Initial timeout of one attempt. A leaderless server may hold a write for seconds after its
 /// election, whereas a retry succeeds immediately.
-const HOLD: Duration = Duration::from_millis(100);
+const INITIAL_ATTEMPT_TIMEOUT: Duration = Duration::from_millis(100);
 /// Observation window, and the share of a core below which a server counts as idle.
-const REST: (Duration, f64) = (Duration::from_millis(250), 0.1);
+const IDLE_THRESHOLD: (Duration, f64) = (Duration::from_millis(250), 0.1);
 
 /// A successful response with its body parsed.
 #[derive(Debug)]
-pub struct Answer {
+pub struct JsonReply {
     /// Value of `X-Consul-Index`, or 0 if absent.
     pub index: u64,
     pub json: Value,
@@ -48,13 +48,18 @@ pub struct Server {
     /// Attached profiler, if any.
     pub(crate) sampler: Option<Sampler>,
     /// Agent parameters, or `None` for the baseline server.
-    pub(crate) plan: Option<Plan>,
+    pub(crate) plan: Option<AgentSpec>,
     pub(crate) process: Process,
     pub(crate) data: PathBuf,
 }
 
 impl Server {
-    pub(crate) fn new(process: Process, ports: Ports, data: PathBuf, plan: Option<Plan>) -> Self {
+    pub(crate) fn new(
+        process: Process,
+        ports: Ports,
+        data: PathBuf,
+        plan: Option<AgentSpec>,
+    ) -> Self {
         Self { ports, sampler: None, plan, process, data }
     }
 
@@ -69,12 +74,12 @@ impl Server {
     }
 
     /// Stops the process with SIGTERM, keeping its data.
-    pub(crate) fn end(&mut self) -> Result<(), String> {
+    pub(crate) fn stop(&mut self) -> Result<(), String> {
         self.finish_profile();
         self.process
             .signal("TERM")
             .map_err(|e| self.with_log(&format!("cannot be stopped: {e}")))?;
-        self.process.wait(PATIENCE).map(drop)
+        self.process.wait(WAIT_TIMEOUT).map(drop)
     }
 
     fn finish_profile(&mut self) {
@@ -86,38 +91,44 @@ impl Server {
 
     /// Retries a KV write until it is acknowledged. Fails if the process exits or on timeout.
     pub async fn first_write(&mut self) -> Result<(), String> {
-        let deadline = Instant::now() + PATIENCE;
-        let mut patience = HOLD;
+        let deadline = Instant::now() + WAIT_TIMEOUT;
+        let mut attempt_timeout = INITIAL_ATTEMPT_TIMEOUT;
         loop {
-            let why = match timeout(patience, self.write_once()).await {
+            let error = match timeout(attempt_timeout, self.write_once()).await {
                 Ok(Ok(())) => return Ok(()),
-                Ok(Err(why)) => why,
-                Err(_) => format!("no response within {patience:?}"),
+                Ok(Err(error)) => error,
+                Err(_) => format!("no response within {attempt_timeout:?}"),
             };
-            patience += patience / 50;
-            if let Some(status) = self.process.ended() {
+            attempt_timeout += attempt_timeout / 50;
+            if let Some(status) = self.process.exit_status() {
                 return Err(self.with_log(&format!("exited ({status})")));
             }
             if Instant::now() > deadline {
-                return Err(self.with_log(&format!("did not acknowledge a write: {why}")));
+                return Err(self.with_log(&format!("did not acknowledge a write: {error}")));
             }
-            sleep(ATTEMPT).await;
+            sleep(RETRY_INTERVAL).await;
         }
     }
 
     async fn write_once(&self) -> Result<(), String> {
         let mut connection = Connection::open(self.ports.http).await?;
-        let reply = connection.ask(&request("PUT", "/v1/kv/first", "first")).await?;
+        let reply =
+            connection.exchange_with_timeout(&request("PUT", "/v1/kv/first", "first")).await?;
         reply.succeeded()
     }
 
     /// Sends a request that must return 200.
-    pub async fn ask(&self, method: &str, path: &str, body: &str) -> Result<Answer, String> {
+    pub async fn request_json(
+        &self,
+        method: &str,
+        path: &str,
+        body: &str,
+    ) -> Result<JsonReply, String> {
         let mut connection = Connection::open(self.ports.http).await?;
-        let reply = connection.ask(&request(method, path, body)).await?;
-        reply.succeeded().map_err(|why| format!("{method} {path} {why}"))?;
+        let reply = connection.exchange_with_timeout(&request(method, path, body)).await?;
+        reply.succeeded().map_err(|error| format!("{method} {path} {error}"))?;
         let (index, length) = (reply.index.unwrap_or(0), reply.body.len());
-        Ok(Answer {
+        Ok(JsonReply {
             index,
             json: serde_json::from_slice(reply.body).unwrap_or(Value::Null),
             length,
@@ -125,34 +136,34 @@ impl Server {
     }
 
     /// Like [`Self::ask`], but retries while a newly started server is not ready.
-    pub async fn ask_until_done(
+    pub async fn request_with_retry(
         &self,
         method: &str,
         path: &str,
         body: &str,
-    ) -> Result<Answer, String> {
-        let deadline = Instant::now() + PATIENCE;
+    ) -> Result<JsonReply, String> {
+        let deadline = Instant::now() + WAIT_TIMEOUT;
         loop {
-            match self.ask(method, path, body).await {
-                Err(_) if Instant::now() < deadline => sleep(10 * ATTEMPT).await,
+            match self.request_json(method, path, body).await {
+                Err(_) if Instant::now() < deadline => sleep(10 * RETRY_INTERVAL).await,
                 outcome => return outcome,
             }
         }
     }
 
     /// Waits until the server's CPU usage shows that it is idle.
-    pub async fn rest(&self) -> Result<(), String> {
-        let deadline = Instant::now() + PATIENCE;
-        let (span, share) = REST;
+    pub async fn wait_until_idle(&self) -> Result<(), String> {
+        let deadline = Instant::now() + WAIT_TIMEOUT;
+        let (duration, share) = IDLE_THRESHOLD;
         loop {
-            let (before, start) = (usage::fine_cpu(self.id())?, Instant::now());
-            sleep(span).await;
-            let used = usage::fine_cpu(self.id())?.saturating_sub(before);
+            let (before, start) = (usage::precise_cpu(self.id())?, Instant::now());
+            sleep(duration).await;
+            let used = usage::precise_cpu(self.id())?.saturating_sub(before);
             if used < start.elapsed().mul_f64(share) {
                 return Ok(());
             }
             if Instant::now() > deadline {
-                return Err(self.with_log(&format!("did not become idle within {PATIENCE:?}")));
+                return Err(self.with_log(&format!("did not become idle within {WAIT_TIMEOUT:?}")));
             }
         }
     }
@@ -163,30 +174,30 @@ impl Server {
     }
 
     /// Returns the resident memory, in MB (1,000,000 bytes).
-    pub fn megabytes(&self) -> Result<f64, String> {
+    pub fn resident_mb(&self) -> Result<f64, String> {
         Ok(usage::resident(self.id())? as f64 / 1e6)
     }
 
     /// Returns the number of bytes written to disk so far.
-    pub fn written(&self) -> Result<u64, String> {
-        usage::written(self.id())
+    pub fn bytes_written(&self) -> Result<u64, String> {
+        usage::bytes_written(self.id())
     }
 
     /// Returns the names of the complete snapshots, which are files for Proconsul and directories
     /// for Consul.
     pub fn snapshots(&self) -> BTreeSet<String> {
         let raft = self.data.join("raft");
-        let names = |folder: PathBuf| std::fs::read_dir(folder).into_iter().flatten().flatten();
-        let own = names(raft.clone())
+        let names = |dir: PathBuf| std::fs::read_dir(dir).into_iter().flatten().flatten();
+        let our_snapshots = names(raft.clone())
             .filter(|file| file.file_name().to_string_lossy().starts_with("snapshot-"));
-        let all = own.chain(names(raft.join("snapshots")));
+        let all = our_snapshots.chain(names(raft.join("snapshots")));
         let all = all.map(|file| file.file_name().to_string_lossy().into_owned());
         all.filter(|name| !name.ends_with(".tmp")).collect()
     }
 
     /// Formats an error with the server's name and the tail of its log.
-    pub fn with_log(&self, what: &str) -> String {
-        format!("{} {what}\n{}", self.process.name(), log::tail(&self.process.log(), 8))
+    pub fn with_log(&self, message: &str) -> String {
+        format!("{} {message}\n{}", self.process.name(), log::tail(&self.process.log(), 8))
     }
 }
 

@@ -5,21 +5,21 @@
 pub struct Summary {
     /// The middle value, or the mean of the middle two.
     pub median: f64,
-    pub least: f64,
-    pub most: f64,
+    pub min: f64,
+    pub max: f64,
 }
 
 impl Summary {
     /// Summarizes `values`, or returns `None` if there are none.
-    pub fn of(values: &[f64]) -> Option<Self> {
+    pub fn from_values(values: &[f64]) -> Option<Self> {
         let mut sorted = values.to_vec();
         sorted.sort_by(f64::total_cmp);
-        let (least, most) = (*sorted.first()?, *sorted.last()?);
-        Some(Self { median: middle(&sorted)?, least, most })
+        let (min, max) = (*sorted.first()?, *sorted.last()?);
+        Some(Self { median: median_of_sorted(&sorted)?, min, max })
     }
 }
 
-fn middle(sorted: &[f64]) -> Option<f64> {
+fn median_of_sorted(sorted: &[f64]) -> Option<f64> {
     let half = sorted.len() / 2;
     let upper = *sorted.get(half)?;
     if sorted.len() % 2 == 1 {
@@ -41,10 +41,10 @@ mod tests {
 
     #[test]
     fn summary_has_median_and_range() {
-        let summary = Summary::of(&[9.0, 1.0, 4.0]).unwrap();
-        assert_eq!(summary, Summary { median: 4.0, least: 1.0, most: 9.0 });
-        assert_eq!(Summary::of(&[1.0, 2.0]).unwrap().median, 1.5);
-        assert_eq!(Summary::of(&[]), None);
+        let summary = Summary::from_values(&[9.0, 1.0, 4.0]).unwrap();
+        assert_eq!(summary, Summary { median: 4.0, min: 1.0, max: 9.0 });
+        assert_eq!(Summary::from_values(&[1.0, 2.0]).unwrap().median, 1.5);
+        assert_eq!(Summary::from_values(&[]), None);
     }
 
     #[test]

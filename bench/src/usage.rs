@@ -7,13 +7,13 @@ use std::time::Duration;
 /// one clock tick, usually 10 ms.
 pub fn cpu(pid: u32) -> Result<Duration, String> {
     let path = format!("/proc/{pid}/stat");
-    let ticks = ticks_of(&read(&path)?).ok_or_else(|| format!("cannot parse {path}"))?;
-    let in_a_second = rustix::param::clock_ticks_per_second().max(1);
-    Ok(Duration::from_secs_f64(ticks as f64 / in_a_second as f64))
+    let ticks = parse_ticks(&read(&path)?).ok_or_else(|| format!("cannot parse {path}"))?;
+    let ticks_per_second = rustix::param::clock_ticks_per_second().max(1);
+    Ok(Duration::from_secs_f64(ticks as f64 / ticks_per_second as f64))
 }
 
 /// Returns the CPU time of the live threads with nanosecond resolution, for nearly idle servers.
-pub fn fine_cpu(pid: u32) -> Result<Duration, String> {
+pub fn precise_cpu(pid: u32) -> Result<Duration, String> {
     let mut nanoseconds = 0;
     for_each_thread(pid, "schedstat", |_, text| {
         nanoseconds += first_number(text).unwrap_or(0);
@@ -41,14 +41,14 @@ pub fn by_thread(pid: u32) -> Result<Vec<(String, Duration)>, String> {
 /// Returns the resident memory, in bytes.
 pub fn resident(pid: u32) -> Result<u64, String> {
     let path = format!("/proc/{pid}/status");
-    resident_of(&read(&path)?).ok_or_else(|| format!("{path} has no VmRSS field"))
+    parse_resident(&read(&path)?).ok_or_else(|| format!("{path} has no VmRSS field"))
 }
 
 /// Returns the number of bytes that the process has caused to be written to disk, including pending
 /// writes.
-pub fn written(pid: u32) -> Result<u64, String> {
+pub fn bytes_written(pid: u32) -> Result<u64, String> {
     let path = format!("/proc/{pid}/io");
-    written_of(&read(&path)?).ok_or_else(|| format!("{path} has no write_bytes field"))
+    parse_written(&read(&path)?).ok_or_else(|| format!("{path} has no write_bytes field"))
 }
 
 fn read(path: &str) -> Result<String, String> {
@@ -56,11 +56,11 @@ fn read(path: &str) -> Result<String, String> {
 }
 
 /// Visits `file` of each thread, skipping threads that exit concurrently.
-fn for_each_thread(pid: u32, file: &str, mut with: impl FnMut(&str, &str)) -> Result<(), String> {
+fn for_each_thread(pid: u32, file: &str, mut visit: impl FnMut(&str, &str)) -> Result<(), String> {
     let path = format!("/proc/{pid}/task");
     for entry in std::fs::read_dir(&path).map_err(|e| format!("{path}: {e}"))?.flatten() {
         if let Ok(text) = std::fs::read_to_string(entry.path().join(file)) {
-            with(&entry.file_name().to_string_lossy(), &text);
+            visit(&entry.file_name().to_string_lossy(), &text);
         }
     }
     Ok(())
@@ -72,7 +72,7 @@ fn first_number(text: &str) -> Option<u64> {
 
 /// Sums `utime` and `stime`, fields 14 and 15 of proc(5). The command name may contain spaces and
 /// parentheses.
-fn ticks_of(stat: &str) -> Option<u64> {
+fn parse_ticks(stat: &str) -> Option<u64> {
     let (_, after) = stat.rsplit_once(')')?;
     let mut fields = after.split_whitespace().skip(11);
     let user: u64 = fields.next()?.parse().ok()?;
@@ -80,12 +80,12 @@ fn ticks_of(stat: &str) -> Option<u64> {
     user.checked_add(system)
 }
 
-fn resident_of(status: &str) -> Option<u64> {
+fn parse_resident(status: &str) -> Option<u64> {
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
     first_number(line)?.checked_mul(1024)
 }
 
-fn written_of(io: &str) -> Option<u64> {
+fn parse_written(io: &str) -> Option<u64> {
     first_number(io.lines().find_map(|line| line.strip_prefix("write_bytes:"))?)
 }
 
@@ -96,33 +96,33 @@ mod tests {
     #[test]
     fn parses_ticks_after_any_command_name() {
         let stat = "7 (a) b) S 1 7 7 0 -1 4194560 1 2 3 4 120 30 0 0 20 0 8 0 99 1 2";
-        assert_eq!(ticks_of(stat), Some(150));
-        assert_eq!(ticks_of("7 (a S 1"), None);
-        assert_eq!(ticks_of("7 (a) S 1 7"), None);
+        assert_eq!(parse_ticks(stat), Some(150));
+        assert_eq!(parse_ticks("7 (a S 1"), None);
+        assert_eq!(parse_ticks("7 (a) S 1 7"), None);
     }
 
     #[test]
     fn parses_resident_memory_in_bytes() {
-        assert_eq!(resident_of("VmPeak:\t 9 kB\nVmRSS:\t    12 kB\n"), Some(12 * 1024));
-        assert_eq!(resident_of("VmPeak:\t 9 kB\n"), None);
+        assert_eq!(parse_resident("VmPeak:\t 9 kB\nVmRSS:\t    12 kB\n"), Some(12 * 1024));
+        assert_eq!(parse_resident("VmPeak:\t 9 kB\n"), None);
     }
 
     #[test]
     fn parses_write_bytes_not_wchar() {
         assert_eq!(
-            written_of("wchar: 7\nwrite_bytes: 4096\ncancelled_write_bytes: 0\n"),
+            parse_written("wchar: 7\nwrite_bytes: 4096\ncancelled_write_bytes: 0\n"),
             Some(4096)
         );
-        assert_eq!(written_of("wchar: 7\n"), None);
+        assert_eq!(parse_written("wchar: 7\n"), None);
     }
 
     #[test]
     fn reads_usage_of_current_process() {
-        let own = std::process::id();
-        assert!(resident(own).unwrap() > 100_000);
-        written(own).unwrap();
-        assert!(fine_cpu(own).unwrap() > Duration::ZERO);
-        assert!(!by_thread(own).unwrap().is_empty());
-        cpu(own).unwrap();
+        let pid = std::process::id();
+        assert!(resident(pid).unwrap() > 100_000);
+        bytes_written(pid).unwrap();
+        assert!(precise_cpu(pid).unwrap() > Duration::ZERO);
+        assert!(!by_thread(pid).unwrap().is_empty());
+        cpu(pid).unwrap();
     }
 }

@@ -4,29 +4,31 @@
 use std::path::Path;
 use std::time::Duration;
 
-use bench::arguments::{Plan, Subject};
-use bench::bed::Bed;
+use bench::arguments::{BenchPlan, Subject};
 use bench::case::Case;
+use bench::harness::Harness;
 use bench::metric::METRICS;
 use bench::rounds;
 use product_tests::binary::{self, Build};
 
 #[test]
 fn every_case_succeeds_and_reports_all_metrics() {
-    let own = Path::new(env!("CARGO_BIN_EXE_bench"));
-    let binary = binary::path(Build::Plain).unwrap_or_else(|why| panic!("{why}"));
+    let bench_binary = Path::new(env!("CARGO_BIN_EXE_bench"));
+    let binary = binary::path(Build::Plain).unwrap_or_else(|error| panic!("{error}"));
     let subjects = vec![Subject { name: "ours".to_owned(), binary }];
     let window = Duration::from_millis(150);
-    let plan = Plan { subjects, cases: Case::ALL.to_vec(), rounds: 1, window, size: 2 };
-    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("bench");
-    let bed = Bed::new(&folder, own, window, plan.size).unwrap_or_else(|why| panic!("{why}"));
-    let mut said = Vec::new();
-    let results = rounds::run(&plan, &bed, &mut said).unwrap_or_else(|why| panic!("{why}"));
-    let said = String::from_utf8_lossy(&said);
-    assert_eq!(results.failures(), [] as [String; 0], "{said}");
+    let plan = BenchPlan { subjects, cases: Case::ALL.to_vec(), rounds: 1, window, size: 2 };
+    let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join("bench");
+    let harness = Harness::new(&dir, bench_binary, window, plan.size)
+        .unwrap_or_else(|error| panic!("{error}"));
+    let mut output = Vec::new();
+    let results =
+        rounds::run(&plan, &harness, &mut output).unwrap_or_else(|error| panic!("{error}"));
+    let output = String::from_utf8_lossy(&output);
+    assert_eq!(results.failures(), [] as [String; 0], "{output}");
     for metric in METRICS {
-        assert_eq!(results.count(metric.case, metric.id, "ours"), 1, "{metric:?}\n{said}");
+        assert_eq!(results.count(metric.case, metric.id, "ours"), 1, "{metric:?}\n{output}");
         let limit = usize::from(metric.has_limit());
-        assert_eq!(results.count(metric.case, metric.id, "limit"), limit, "{metric:?}\n{said}");
+        assert_eq!(results.count(metric.case, metric.id, "limit"), limit, "{metric:?}\n{output}");
     }
 }

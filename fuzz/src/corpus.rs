@@ -23,7 +23,7 @@ pub fn directory() -> PathBuf {
 ///
 /// # Errors
 /// Fails if the directory or a file cannot be read.
-pub fn of(target: &str) -> io::Result<Vec<Input>> {
+pub fn load(target: &str) -> io::Result<Vec<Input>> {
     let mut paths = Vec::new();
     for entry in fs::read_dir(directory().join(target))? {
         paths.push(entry?.path());

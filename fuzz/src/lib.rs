@@ -7,7 +7,7 @@
 //! `tests/growth.rs` checks that run time is linear in input size. `libfuzzer/` has the entry
 //! points for coverage-guided fuzzing.
 
-mod law;
+mod invariant;
 
 pub mod targets;
 

@@ -2,16 +2,16 @@
 
 /// A SplitMix64 pseudo-random generator.
 #[derive(Clone, Debug)]
-pub struct Chance(u64);
+pub struct Rng(u64);
 
-impl Chance {
+impl Rng {
     /// Creates a generator from a numeric seed.
     pub const fn new(seed: u64) -> Self {
         Self(seed)
     }
 
     /// Creates a generator seeded with the FNV-1a hash of `name`.
-    pub fn named(name: &str) -> Self {
+    pub fn from_name(name: &str) -> Self {
         let seed = name.bytes().fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| {
             (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
         });
@@ -85,70 +85,70 @@ const INTERESTING: &[&[u8]] = &[
     b"true",
 ];
 
-/// Returns a copy of `input` with one to four mutations, truncated to `longest` bytes. `other`
+/// Returns a copy of `input` with one to four mutations, truncated to `max_len` bytes. `other`
 /// supplies fragments for splicing.
-pub fn mutated(
-    chance: &mut Chance,
+pub fn mutate(
+    rng: &mut Rng,
     input: &[u8],
     other: &[u8],
     dictionary: &[&str],
-    longest: usize,
+    max_len: usize,
 ) -> Vec<u8> {
     let mut bytes = input.to_vec();
-    for _ in 0..=chance.below(4) {
-        change(chance, &mut bytes, other, dictionary);
-        bytes.truncate(longest);
+    for _ in 0..=rng.below(4) {
+        mutate_once(rng, &mut bytes, other, dictionary);
+        bytes.truncate(max_len);
     }
     bytes
 }
 
-fn change(chance: &mut Chance, bytes: &mut Vec<u8>, other: &[u8], dictionary: &[&str]) {
-    let at = chance.below(bytes.len() + 1);
-    match chance.below(9) {
+fn mutate_once(rng: &mut Rng, bytes: &mut Vec<u8>, other: &[u8], dictionary: &[&str]) {
+    let offset = rng.below(bytes.len() + 1);
+    match rng.below(9) {
         0 => {
-            if let Some(byte) = bytes.get_mut(at) {
-                *byte ^= 1 << chance.below(8);
+            if let Some(byte) = bytes.get_mut(offset) {
+                *byte ^= 1 << rng.below(8);
             }
         }
         1 => {
-            let new = chance.byte();
-            if let Some(byte) = bytes.get_mut(at) {
+            let new = rng.byte();
+            if let Some(byte) = bytes.get_mut(offset) {
                 *byte = new;
             }
         }
-        2 => bytes.truncate(at),
+        2 => bytes.truncate(offset),
         3 => {
-            let length = chance.below(bytes.len() - at) + 1;
-            bytes.drain(at..(at + length).min(bytes.len()));
+            let length = rng.below(bytes.len() - offset) + 1;
+            bytes.drain(offset..(offset + length).min(bytes.len()));
         }
         // Insert up to 16 copies of a slice.
         4 => {
-            let piece = chance.piece(bytes).to_vec();
-            let times = 1 << chance.below(5);
-            insert(bytes, at, &piece.repeat(times));
+            let piece = rng.piece(bytes).to_vec();
+            let times = 1 << rng.below(5);
+            insert(bytes, offset, &piece.repeat(times));
         }
         // Crossover: a prefix of this input and a suffix of the other.
         5 => {
-            bytes.truncate(at);
-            bytes.extend_from_slice(&other[chance.below(other.len() + 1).min(other.len())..]);
+            bytes.truncate(offset);
+            bytes.extend_from_slice(&other[rng.below(other.len() + 1).min(other.len())..]);
         }
         6 => {
-            let piece = chance.piece(other);
-            insert(bytes, at, piece);
+            let piece = rng.piece(other);
+            insert(bytes, offset, piece);
         }
         7 if !dictionary.is_empty() => {
-            let word = dictionary[chance.below(dictionary.len())];
-            insert(bytes, at, word.as_bytes());
+            let word = dictionary[rng.below(dictionary.len())];
+            insert(bytes, offset, word.as_bytes());
         }
         _ => {
-            let token = INTERESTING[chance.below(INTERESTING.len())];
-            insert(bytes, at, token);
+            let token = INTERESTING[rng.below(INTERESTING.len())];
+            insert(bytes, offset, token);
         }
     }
 }
 
-fn insert(bytes: &mut Vec<u8>, at: usize, piece: &[u8]) {
-    bytes.splice(at..at, piece.iter().copied());
+fn insert(bytes: &mut Vec<u8>, offset: usize, piece: &[u8]) {
+    bytes.splice(offset..offset, piece.iter().copied());
 }
 
 #[cfg(test)]
@@ -157,21 +157,21 @@ mod tests {
 
     #[test]
     fn same_seed_yields_same_mutations() {
-        let many = |seed| {
-            let mut chance = Chance::new(seed);
+        let mutations = |seed| {
+            let mut rng = Rng::new(seed);
             (0..200)
-                .map(|_| mutated(&mut chance, b"service.consul", b"node", &["tag"], 64))
+                .map(|_| mutate(&mut rng, b"service.consul", b"node", &["tag"], 64))
                 .collect::<Vec<_>>()
         };
-        assert_eq!(many(7), many(7));
-        assert_ne!(many(7), many(8));
+        assert_eq!(mutations(7), mutations(7));
+        assert_ne!(mutations(7), mutations(8));
     }
 
     #[test]
     fn mutations_are_varied_and_respect_max_length() {
-        let mut chance = Chance::named("x");
+        let mut rng = Rng::from_name("x");
         let all: std::collections::BTreeSet<Vec<u8>> =
-            (0..2_000).map(|_| mutated(&mut chance, b"", b"", &[], 32)).collect();
+            (0..2_000).map(|_| mutate(&mut rng, b"", b"", &[], 32)).collect();
         assert!(all.iter().all(|bytes| bytes.len() <= 32));
         assert!(all.len() > 200, "{}", all.len());
     }

@@ -5,27 +5,27 @@ use std::{fmt::Write as _, time::Duration};
 use fuzz::{
     TARGETS, Target,
     corpus::{self, Input},
-    mutation::Chance,
+    mutation::Rng,
     targets,
 };
 use rustix::time::{ClockId, clock_gettime};
 
-/// Length of the short inputs, in bytes. The long ones are [`TIMES`] times as long.
-const SHORT: usize = 4 << 10;
-const TIMES: usize = 8;
-/// Maximum ratio of long to short run time. A linear parser gives [`TIMES`] plus noise and cache
+/// Length of the short inputs, in bytes. The long ones are [`LENGTH_FACTOR`] times as long.
+const SHORT_INPUT_LEN: usize = 4 << 10;
+const LENGTH_FACTOR: usize = 8;
+/// Maximum ratio of long to short run time. A linear parser gives [`LENGTH_FACTOR`] plus noise and cache
 /// effects, and a quadratic one its square.
-const MOST: u32 = 20;
+const MAX_SLOWDOWN: u32 = 20;
 /// Run time below which an input passes regardless of growth.
-const NOTHING: Duration = Duration::from_millis(400);
+const NEGLIGIBLE_TIME: Duration = Duration::from_millis(400);
 /// Number of measurements before an input counts as too slow.
-const TRIES: u32 = 3;
+const ATTEMPTS: u32 = 3;
 /// Number of corpus fragments tested per target. Override it with `FUZZ_PIECES=500 cargo test -p
 /// fuzz --test growth`.
 const PIECES: usize = 2;
 
 /// Returns the thread CPU time that `run` spends on `input`.
-fn cost(run: fn(&[u8]), input: &[u8]) -> Duration {
+fn cpu_time(run: fn(&[u8]), input: &[u8]) -> Duration {
     let now = || {
         let time = clock_gettime(ClockId::ThreadCPUTime);
         Duration::new(time.tv_sec.unsigned_abs(), u32::try_from(time.tv_nsec).unwrap_or(0))
@@ -35,22 +35,23 @@ fn cost(run: fn(&[u8]), input: &[u8]) -> Duration {
     now() - start
 }
 
-/// Describes the timings if they grow superlinearly. `long` must be [`TIMES`] times as long as
+/// Describes the timings if they grow superlinearly. `long` must be [`LENGTH_FACTOR`] times as long as
 /// `short`.
-fn grew_too_much(run: fn(&[u8]), short: &[u8], long: &[u8]) -> Option<String> {
+fn superlinear_growth(run: fn(&[u8]), short: &[u8], long: &[u8]) -> Option<String> {
     // Noise only adds time, so one passing attempt is enough.
     let mut text = None;
-    for _ in 0..TRIES {
-        let after = cost(run, long);
-        if after < NOTHING {
+    for _ in 0..ATTEMPTS {
+        let long_time = cpu_time(run, long);
+        if long_time < NEGLIGIBLE_TIME {
             return None;
         }
-        let before = cost(run, short);
-        if after <= before * MOST {
+        let short_time = cpu_time(run, short);
+        if long_time <= short_time * MAX_SLOWDOWN {
             return None;
         }
-        let (few, many) = (short.len(), long.len());
-        text = Some(format!("{few} bytes take {before:?}, {many} bytes {after:?}"));
+        let (short_len, long_len) = (short.len(), long.len());
+        text =
+            Some(format!("{short_len} bytes take {short_time:?}, {long_len} bytes {long_time:?}"));
     }
     text
 }
@@ -65,24 +66,24 @@ fn stretched(input: &[u8], start: usize, end: usize, length: usize) -> Vec<u8> {
     bytes
 }
 
-fn judge(target: &Target, pieces: usize) -> Vec<String> {
-    let inputs: Vec<Input> = corpus::of(target.name)
+fn check_target(target: &Target, pieces: usize) -> Vec<String> {
+    let inputs: Vec<Input> = corpus::load(target.name)
         .unwrap()
         .into_iter()
         .filter(|input| input.bytes.len() > 1)
         .collect();
-    let mut chance = Chance::named(target.name);
+    let mut rng = Rng::from_name(target.name);
     let mut problems = Vec::new();
     for _ in 0..pieces {
-        let Input { path, bytes } = &inputs[chance.below(inputs.len())];
-        let start = chance.below(bytes.len() - 1) + 1;
-        let end = start + 1 + chance.below((bytes.len() - start).min(40));
+        let Input { path, bytes } = &inputs[rng.below(inputs.len())];
+        let start = rng.below(bytes.len() - 1) + 1;
+        let end = start + 1 + rng.below((bytes.len() - start).min(40));
         let end = end.min(bytes.len());
-        let short = stretched(bytes, start, end, SHORT);
-        let long = stretched(bytes, start, end, SHORT * TIMES);
-        if let Some(text) = grew_too_much(target.run, &short, &long) {
-            let place = path.display();
-            problems.push(format!("{}: {place}, {start}..{end}: {text}", target.name));
+        let short = stretched(bytes, start, end, SHORT_INPUT_LEN);
+        let long = stretched(bytes, start, end, SHORT_INPUT_LEN * LENGTH_FACTOR);
+        if let Some(text) = superlinear_growth(target.run, &short, &long) {
+            let location = path.display();
+            problems.push(format!("{}: {location}, {start}..{end}: {text}", target.name));
         }
     }
     problems
@@ -91,7 +92,8 @@ fn judge(target: &Target, pieces: usize) -> Vec<String> {
 #[test]
 fn repeated_fragment_costs_linear_time() {
     let pieces = std::env::var("FUZZ_PIECES").map_or(PIECES, |text| text.parse().unwrap());
-    let problems: Vec<String> = TARGETS.iter().flat_map(|target| judge(target, pieces)).collect();
+    let problems: Vec<String> =
+        TARGETS.iter().flat_map(|target| check_target(target, pieces)).collect();
     assert!(problems.is_empty(), "{}", problems.join("\n"));
 }
 
@@ -102,20 +104,21 @@ fn detects_planted_quadratic_parser() {
         assert!(found <= data.len());
     };
     // Large enough to be slow even in an optimized build.
-    let (short, long) = (vec![7; 4 * SHORT], vec![7; 4 * SHORT * TIMES]);
-    assert!(grew_too_much(planted, &short, &long).is_some());
+    let (short, long) =
+        (vec![7; 4 * SHORT_INPUT_LEN], vec![7; 4 * SHORT_INPUT_LEN * LENGTH_FACTOR]);
+    assert!(superlinear_growth(planted, &short, &long).is_some());
     let linear =
         |data: &[u8]| assert!(data.iter().map(|byte| u64::from(*byte)).sum::<u64>() < u64::MAX);
-    assert_eq!(grew_too_much(linear, &short, &long), None);
+    assert_eq!(superlinear_growth(linear, &short, &long), None);
 }
 
 /// Builds a JSON body with `count` distinct spellings of the same key.
-fn spellings(count: usize) -> Vec<u8> {
+fn key_case_variants(count: usize) -> Vec<u8> {
     let mut body = String::from("{");
     for number in 0..count {
         let mut key = String::new();
-        for (place, letter) in "SkipNodeUpdate".chars().enumerate() {
-            let upper = number >> place & 1 == 1;
+        for (bit, letter) in "SkipNodeUpdate".chars().enumerate() {
+            let upper = number >> bit & 1 == 1;
             key.push(if upper { letter.to_ascii_uppercase() } else { letter.to_ascii_lowercase() });
         }
         write!(body, "\"{key}{}\":1,", "_".repeat(number >> 14)).unwrap();
@@ -128,7 +131,10 @@ fn spellings(count: usize) -> Vec<u8> {
 
 #[test]
 fn many_spellings_of_one_key_cost_linear_time() {
-    let problem =
-        grew_too_much(targets::http_body::run, &spellings(100_000 / TIMES), &spellings(100_000));
+    let problem = superlinear_growth(
+        targets::http_body::run,
+        &key_case_variants(100_000 / LENGTH_FACTOR),
+        &key_case_variants(100_000),
+    );
     assert_eq!(problem, None);
 }

@@ -16,40 +16,41 @@ use std::{
 use fuzz::{
     TARGETS, Target,
     corpus::{self, Input},
-    mutation::{Chance, mutated},
+    mutation::{Rng, mutate},
 };
 
 /// Maximum total size of all corpora, in bytes.
-const BUDGET: usize = 1_500_000;
+const MAX_CORPUS_BYTES: usize = 1_500_000;
 
 thread_local! {
     /// `true` while this thread runs a target, whose panics the test reports itself.
-    static EXPECTED: Cell<bool> = const { Cell::new(false) };
+    static IN_TARGET: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Panics on background threads, such as an agent's while it serves a request.
-static ELSEWHERE: Mutex<Vec<String>> = Mutex::new(Vec::new());
+static BACKGROUND_PANICS: Mutex<Vec<String>> = Mutex::new(Vec::new());
 
-fn watch_panics() {
+fn install_panic_hook() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
-        let print = panic::take_hook();
-        panic::set_hook(Box::new(move |what| {
-            if EXPECTED.get() {
+        let default_hook = panic::take_hook();
+        panic::set_hook(Box::new(move |info| {
+            if IN_TARGET.get() {
                 return;
             }
-            let mut elsewhere = ELSEWHERE.lock().unwrap_or_else(|broken| broken.into_inner());
-            elsewhere.push(what.to_string());
-            print(what);
+            let mut panics =
+                BACKGROUND_PANICS.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
+            panics.push(info.to_string());
+            default_hook(info);
         }));
     });
 }
 
 /// Runs the target on `bytes` and returns the panic message, if any.
-fn panic_of(target: &Target, bytes: &[u8]) -> Option<String> {
-    EXPECTED.set(true);
+fn panic_message(target: &Target, bytes: &[u8]) -> Option<String> {
+    IN_TARGET.set(true);
     let caught = panic::catch_unwind(AssertUnwindSafe(|| (target.run)(bytes)));
-    EXPECTED.set(false);
+    IN_TARGET.set(false);
     let payload = caught.err()?;
     let text = payload.downcast_ref::<String>().cloned();
     let text = text.or_else(|| payload.downcast_ref::<&str>().map(|text| (*text).to_owned()));
@@ -58,31 +59,31 @@ fn panic_of(target: &Target, bytes: &[u8]) -> Option<String> {
 
 /// Runs the corpus and its mutations. The first failing mutation is saved to a file.
 fn replay(target: &Target) -> Result<(), String> {
-    let inputs = corpus::of(target.name)
+    let inputs = corpus::load(target.name)
         .map_err(|error| format!("{}: the corpus cannot be read: {error}", target.name))?;
     if inputs.is_empty() {
         return Err(format!("{}: the corpus is empty", target.name));
     }
     for Input { path, bytes } in &inputs {
-        if let Some(text) = panic_of(target, bytes) {
+        if let Some(text) = panic_message(target, bytes) {
             return Err(format!("{}: {}: {text}", target.name, path.display()));
         }
     }
-    let mut chance = Chance::named(target.name);
+    let mut rng = Rng::from_name(target.name);
     for number in 0..target.mutations {
-        let one = &inputs[chance.below(inputs.len())].bytes;
-        let other = &inputs[chance.below(inputs.len())].bytes;
-        let bytes = mutated(&mut chance, one, other, target.dictionary, target.longest);
-        if let Some(text) = panic_of(target, &bytes) {
-            let path = kept(target.name, &bytes);
-            let place = path.display();
-            return Err(format!("{}: mutation {number}, saved to {place}: {text}", target.name));
+        let one = &inputs[rng.below(inputs.len())].bytes;
+        let other = &inputs[rng.below(inputs.len())].bytes;
+        let bytes = mutate(&mut rng, one, other, target.dictionary, target.longest);
+        if let Some(text) = panic_message(target, &bytes) {
+            let path = save_failing_input(target.name, &bytes);
+            let location = path.display();
+            return Err(format!("{}: mutation {number}, saved to {location}: {text}", target.name));
         }
     }
     Ok(())
 }
 
-fn kept(name: &str, bytes: &[u8]) -> PathBuf {
+fn save_failing_input(name: &str, bytes: &[u8]) -> PathBuf {
     let path = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("found-by-{name}"));
     fs::write(&path, bytes).expect("cannot save the failing input");
     path
@@ -90,7 +91,7 @@ fn kept(name: &str, bytes: &[u8]) -> PathBuf {
 
 #[test]
 fn corpus_and_mutations_uphold_invariants() {
-    watch_panics();
+    install_panic_hook();
     // To run a single target: FUZZ_TARGET=hcl cargo test -p fuzz --test replay
     let only = std::env::var("FUZZ_TARGET").ok();
     let (next, problems) = (AtomicUsize::new(0), Mutex::new(Vec::new()));
@@ -107,7 +108,7 @@ fn corpus_and_mutations_uphold_invariants() {
     let workers = thread::available_parallelism().map_or(1, usize::from).min(4);
     thread::scope(|scope| (0..workers).for_each(|_| drop(scope.spawn(work))));
     let mut problems = problems.into_inner().expect("no test panicked");
-    problems.extend(ELSEWHERE.lock().expect("no test panicked").drain(..));
+    problems.extend(BACKGROUND_PANICS.lock().expect("no test panicked").drain(..));
     assert!(problems.is_empty(), "{}", problems.join("\n"));
 }
 
@@ -118,7 +119,7 @@ fn planted(data: &[u8]) {
 
 #[test]
 fn mutations_find_planted_panic() {
-    watch_panics();
+    install_panic_hook();
     // The seeds are DNS names, none of which begins with `#`.
     let target = Target {
         name: "dns_name",
@@ -131,7 +132,7 @@ fn mutations_find_planted_panic() {
     assert!(problem.contains("mutation") && problem.ends_with("planted"), "{problem}");
     let path = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("found-by-dns_name");
     assert!(
-        panic_of(&target, &fs::read(path).unwrap()).is_some(),
+        panic_message(&target, &fs::read(path).unwrap()).is_some(),
         "the saved input must reproduce the panic"
     );
 }
@@ -165,7 +166,7 @@ fn every_target_has_corpus_and_libfuzzer_entry() {
 
 #[test]
 fn corpora_stay_within_size_budget() {
-    let sizes = TARGETS.iter().flat_map(|target| corpus::of(target.name).unwrap());
+    let sizes = TARGETS.iter().flat_map(|target| corpus::load(target.name).unwrap());
     let total: usize = sizes.map(|input| input.bytes.len()).sum();
-    assert!(total <= BUDGET, "{total} bytes");
+    assert!(total <= MAX_CORPUS_BYTES, "{total} bytes");
 }

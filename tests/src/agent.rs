@@ -6,15 +6,15 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::http::{self, Answer};
-use crate::poll::{self, PATIENCE};
+use crate::http::{self, HttpReply};
+use crate::poll::{self, WAIT_TIMEOUT};
 use crate::process::Process;
 use crate::scratch::Scratch;
 use crate::{log, ports};
 
 /// Startup parameters of a test agent.
 #[derive(Debug, Clone)]
-pub struct Plan {
+pub struct AgentSpec {
     pub binary: PathBuf,
     /// Node name, also used to name the agent's files.
     pub node: String,
@@ -29,31 +29,31 @@ pub struct Plan {
     /// DNS port, or `None` to disable DNS.
     pub dns: Option<u16>,
     /// HCL appended to the generated configuration.
-    pub more: String,
+    pub extra_hcl: String,
     /// Additional environment variables.
     pub env: Vec<(String, String)>,
 }
 
-impl Plan {
+impl AgentSpec {
     /// Creates a spec with newly allocated ports.
     pub fn new(binary: &Path, node: &str, datacenter: &str) -> Self {
         Self {
             binary: binary.to_path_buf(),
             node: node.to_owned(),
             datacenter: datacenter.to_owned(),
-            http: ports::one(),
-            grpc_tls: ports::one(),
-            serf_lan: ports::one(),
-            server: ports::one(),
+            http: ports::free_port(),
+            grpc_tls: ports::free_port(),
+            serf_lan: ports::free_port(),
+            server: ports::free_port(),
             dns: None,
-            more: String::new(),
+            extra_hcl: String::new(),
             env: Vec::new(),
         }
     }
 
     /// Renders the HCL configuration file.
     pub fn config(&self, data: &Path) -> String {
-        let Self { node, datacenter, http, grpc_tls, serf_lan, server, more, .. } = self;
+        let Self { node, datacenter, http, grpc_tls, serf_lan, server, extra_hcl, .. } = self;
         let dns = self.dns.map_or_else(|| "-1".to_owned(), |port| port.to_string());
         let data = data.display();
         format!(
@@ -73,14 +73,14 @@ ports {{
   dns = {dns}
   serf_wan = -1
 }}
-{more}
+{extra_hcl}
 "#
         )
     }
 
     /// Writes the configuration file to `scratch` and adds the agent's arguments and environment to
     /// `command`.
-    pub fn complete(
+    pub fn prepare_command(
         &self,
         mut command: Command,
         scratch: &Scratch,
@@ -89,7 +89,7 @@ ports {{
         let file = scratch
             .write(&format!("{}.hcl", self.node), &self.config(data))
             .map_err(|e| format!("cannot write the configuration of {}: {e}", self.node))?;
-        command.args(["agent", "-config-file"]).arg(file).current_dir(scratch.folder());
+        command.args(["agent", "-config-file"]).arg(file).current_dir(scratch.dir());
         command.envs(self.env.iter().map(|(name, value)| (name, value)));
         Ok(command)
     }
@@ -98,7 +98,7 @@ ports {{
 /// A running agent.
 #[derive(Debug)]
 pub struct Agent {
-    pub plan: Plan,
+    pub plan: AgentSpec,
     pub process: Process,
     /// ACL token sent with requests and CLI commands.
     pub token: Option<String>,
@@ -107,28 +107,36 @@ pub struct Agent {
 
 impl Agent {
     /// Starts the agent and waits for it to become leader.
-    pub fn start(scratch: &Scratch, plan: Plan) -> Result<Self, String> {
+    pub fn start(scratch: &Scratch, plan: AgentSpec) -> Result<Self, String> {
         let mut agent = Self::launch(scratch, plan)?;
         agent.wait_for_leader()?;
         Ok(agent)
     }
 
     /// Starts the agent without waiting for a leader.
-    pub fn launch(scratch: &Scratch, plan: Plan) -> Result<Self, String> {
+    pub fn launch(scratch: &Scratch, plan: AgentSpec) -> Result<Self, String> {
         let command = consul(&plan.binary);
-        Self::launch_by(scratch, plan, command)
+        Self::launch_with_command(scratch, plan, command)
     }
 
-    /// Like `launch`, but runs the shell snippet `first` before executing the agent. Restarts do
+    /// Like `launch`, but runs the shell snippet `prelude` before executing the agent. Restarts do
     /// not repeat it.
-    pub fn launch_after(scratch: &Scratch, plan: Plan, first: &str) -> Result<Self, String> {
-        let command = shell(&plan.binary, first);
-        Self::launch_by(scratch, plan, command)
+    pub fn launch_with_prelude(
+        scratch: &Scratch,
+        plan: AgentSpec,
+        prelude: &str,
+    ) -> Result<Self, String> {
+        let command = shell(&plan.binary, prelude);
+        Self::launch_with_command(scratch, plan, command)
     }
 
-    fn launch_by(scratch: &Scratch, plan: Plan, command: Command) -> Result<Self, String> {
+    fn launch_with_command(
+        scratch: &Scratch,
+        plan: AgentSpec,
+        command: Command,
+    ) -> Result<Self, String> {
         let data = scratch.path(&format!("{}-data", plan.node));
-        let command = plan.complete(command, scratch, &data)?;
+        let command = plan.prepare_command(command, scratch, &data)?;
         let process = scratch
             .spawn(&plan.node, command)
             .map_err(|e| format!("cannot start {}: {e}", plan.node))?;
@@ -136,7 +144,7 @@ impl Agent {
     }
 
     /// Wraps an agent process that was started elsewhere.
-    pub fn attach(scratch: &Scratch, plan: Plan, process: Process) -> Self {
+    pub fn attach(scratch: &Scratch, plan: AgentSpec, process: Process) -> Self {
         Self { plan, process, token: None, scratch: scratch.clone() }
     }
 
@@ -151,18 +159,18 @@ impl Agent {
     /// Waits until `/v1/status/leader` reports a leader.
     pub fn wait_for_leader(&mut self) -> Result<(), String> {
         let port = self.plan.http;
-        poll::until(PATIENCE, || {
-            if let Some(status) = self.process.ended() {
+        poll::until(WAIT_TIMEOUT, || {
+            if let Some(status) = self.process.exit_status() {
                 // The process has exited, so fail without waiting for the timeout.
                 return Ok(Err(format!("{} exited ({status})", self.plan.node)));
             }
-            let answer = http::request(port, "GET", "/v1/status/leader", "")?;
-            if answer.status == 200
-                && answer.json().as_str().is_some_and(|leader| !leader.is_empty())
+            let response = http::request(port, "GET", "/v1/status/leader", "")?;
+            if response.status == 200
+                && response.json().as_str().is_some_and(|leader| !leader.is_empty())
             {
                 Ok(Ok(()))
             } else {
-                Err(format!("status/leader returned {} {}", answer.status, answer.body.trim()))
+                Err(format!("status/leader returned {} {}", response.status, response.body.trim()))
             }
         })
         .unwrap_or_else(Err)
@@ -172,18 +180,20 @@ impl Agent {
     }
 
     /// Sends a request to the HTTP API.
-    pub fn request(&self, method: &str, path: &str, body: &str) -> Result<Answer, String> {
-        http::request_as(self.token.as_deref(), self.plan.http, method, path, body)
+    pub fn request(&self, method: &str, path: &str, body: &str) -> Result<HttpReply, String> {
+        http::request_with_token(self.token.as_deref(), self.plan.http, method, path, body)
     }
 
     /// Sends a request and returns its JSON body. Any status other than 200 is an error.
-    pub fn ask(&self, method: &str, path: &str, body: &str) -> Result<Value, String> {
-        let answer = self.request(method, path, body)?;
-        match answer.status {
-            200 => Ok(answer.json()),
-            status => {
-                Err(format!("{} {method} {path}: {status} {}", self.plan.node, answer.body.trim()))
-            }
+    pub fn request_json(&self, method: &str, path: &str, body: &str) -> Result<Value, String> {
+        let response = self.request(method, path, body)?;
+        match response.status {
+            200 => Ok(response.json()),
+            status => Err(format!(
+                "{} {method} {path}: {status} {}",
+                self.plan.node,
+                response.body.trim()
+            )),
         }
     }
 
@@ -191,18 +201,18 @@ impl Agent {
     pub fn await_json(
         &self,
         path: &str,
-        within: Duration,
-        what: &str,
-        mut holds: impl FnMut(&Value) -> bool,
+        timeout: Duration,
+        description: &str,
+        mut predicate: impl FnMut(&Value) -> bool,
     ) -> Result<Value, String> {
-        poll::until(within, || {
-            let value = self.ask("GET", path, "")?;
-            if holds(&value) { Ok(value) } else { Err(format!("{path} returned {value}")) }
+        poll::until(timeout, || {
+            let value = self.request_json("GET", path, "")?;
+            if predicate(&value) { Ok(value) } else { Err(format!("{path} returned {value}")) }
         })
         .map_err(|e| {
             let tail = log::tail(&self.process.log(), 15);
             format!(
-                "{}: timed out after {within:?} waiting for: {what}: {e}\nlog:\n{tail}",
+                "{}: timed out after {timeout:?} waiting for: {description}: {e}\nlog:\n{tail}",
                 self.plan.node
             )
         })
@@ -213,7 +223,7 @@ impl Agent {
         let mut command = consul(&self.plan.binary);
         command.args(args).env("CONSUL_HTTP_ADDR", format!("127.0.0.1:{}", self.plan.http));
         command.envs(self.token.iter().map(|token| ("CONSUL_HTTP_TOKEN", token)));
-        let output = command.current_dir(self.scratch.folder()).stdin(Stdio::null()).output();
+        let output = command.current_dir(self.scratch.dir()).stdin(Stdio::null()).output();
         output.map_err(|e| format!("cannot start {}: {e}", self.plan.binary.display()))
     }
 }
@@ -229,9 +239,9 @@ pub fn consul(binary: &Path) -> Command {
     command
 }
 
-/// Returns a command that runs the shell snippet `first` and then executes the binary.
-pub fn shell(binary: &Path, first: &str) -> Command {
+/// Returns a command that runs the shell snippet `prelude` and then executes the binary.
+pub fn shell(binary: &Path, prelude: &str) -> Command {
     let mut command = consul(Path::new("sh"));
-    command.args(["-c", &format!("{first}\nexec \"$0\" \"$@\"")]).arg(binary);
+    command.args(["-c", &format!("{prelude}\nexec \"$0\" \"$@\"")]).arg(binary);
     command
 }

@@ -18,10 +18,10 @@ pub enum Build {
 }
 
 /// Environment variable that overrides the path of the plain binary.
-pub const OVERRIDE: &str = "CONSUL_BINARY";
+pub const BINARY_ENV: &str = "CONSUL_BINARY";
 
 /// Environment variable that overrides the path of the failpoints binary.
-pub const FAILPOINTS_OVERRIDE: &str = "CONSUL_FAILPOINTS_BINARY";
+pub const FAILPOINTS_BINARY_ENV: &str = "CONSUL_FAILPOINTS_BINARY";
 
 /// Returns the path of the binary, building it once per process unless the environment overrides
 /// it.
@@ -29,31 +29,31 @@ pub fn path(build: Build) -> Result<PathBuf, String> {
     static PLAIN: OnceLock<Result<PathBuf, String>> = OnceLock::new();
     static FAILPOINTS: OnceLock<Result<PathBuf, String>> = OnceLock::new();
     let (cache, variable, arguments, name): (_, _, &[&str], _) = match build {
-        Build::Plain => (&PLAIN, OVERRIDE, &[], "plain"),
+        Build::Plain => (&PLAIN, BINARY_ENV, &[], "plain"),
         Build::Failpoints => {
-            (&FAILPOINTS, FAILPOINTS_OVERRIDE, &["--features", "failpoints"], "failpoints")
+            (&FAILPOINTS, FAILPOINTS_BINARY_ENV, &["--features", "failpoints"], "failpoints")
         }
     };
-    cache.get_or_init(|| given(variable).unwrap_or_else(|| make(arguments, name))).clone()
+    cache.get_or_init(|| from_env(variable).unwrap_or_else(|| cargo_build(arguments, name))).clone()
 }
 
 /// Builds the release binary with jemalloc, for long-running tests.
 pub fn optimized() -> Result<PathBuf, String> {
-    make(&["--release", "--features", "jemalloc"], "optimized")
+    cargo_build(&["--release", "--features", "jemalloc"], "optimized")
 }
 
 /// Builds the binary for packaging: the release build without debug information.
 pub fn distributed() -> Result<PathBuf, String> {
-    make(&["--profile", "dist", "--features", "jemalloc"], "distributed")
+    cargo_build(&["--profile", "dist", "--features", "jemalloc"], "distributed")
 }
 
-fn given(variable: &str) -> Option<Result<PathBuf, String>> {
-    let given = PathBuf::from(std::env::var_os(variable)?);
-    Some(given.canonicalize().map_err(|e| format!("{variable}={}: {e}", given.display())))
+fn from_env(variable: &str) -> Option<Result<PathBuf, String>> {
+    let path = PathBuf::from(std::env::var_os(variable)?);
+    Some(path.canonicalize().map_err(|e| format!("{variable}={}: {e}", path.display())))
 }
 
 /// Runs `cargo build` with extra `arguments` and copies the binary to the directory `name`.
-fn make(arguments: &[&str], name: &str) -> Result<PathBuf, String> {
+fn cargo_build(arguments: &[&str], name: &str) -> Result<PathBuf, String> {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let output = Command::new(cargo)
         .args([
@@ -74,14 +74,14 @@ fn make(arguments: &[&str], name: &str) -> Result<PathBuf, String> {
     }
     let messages = String::from_utf8_lossy(&output.stdout);
     let built = executable(&messages).ok_or("cargo's output lists no consul binary")?;
-    set_aside(&built, name)
+    stash_binary(&built, name)
 }
 
 /// Copies a binary to the directory `name` so that the next build does not overwrite it.
-pub fn set_aside(built: &Path, name: &str) -> Result<PathBuf, String> {
-    let folder = built.with_file_name("products").join(name);
-    let target = folder.join("consul");
-    copy_aside(built, &folder, &target).map_err(|e| format!("{}: {e}", target.display()))?;
+pub fn stash_binary(built: &Path, name: &str) -> Result<PathBuf, String> {
+    let dir = built.with_file_name("products").join(name);
+    let target = dir.join("consul");
+    copy_if_stale(built, &dir, &target).map_err(|e| format!("{}: {e}", target.display()))?;
     Ok(target)
 }
 
@@ -96,8 +96,8 @@ fn executable(messages: &str) -> Option<PathBuf> {
 
 /// Copies `built` to `target` unless the copy is current. Cargo writes all feature variants to the
 /// same path.
-fn copy_aside(built: &Path, folder: &Path, target: &Path) -> io::Result<()> {
-    std::fs::create_dir_all(folder)?;
+fn copy_if_stale(built: &Path, dir: &Path, target: &Path) -> io::Result<()> {
+    std::fs::create_dir_all(dir)?;
     let source = std::fs::metadata(built)?;
     if let Ok(copy) = std::fs::metadata(target)
         && copy.len() == source.len()
@@ -106,9 +106,9 @@ fn copy_aside(built: &Path, folder: &Path, target: &Path) -> io::Result<()> {
         return Ok(());
     }
     // Copy and rename, because the old copy may be running.
-    let fresh = folder.join(format!(".consul-{}", std::process::id()));
-    std::fs::copy(built, &fresh)?;
-    std::fs::rename(&fresh, target)
+    let temp_path = dir.join(format!(".consul-{}", std::process::id()));
+    std::fs::copy(built, &temp_path)?;
+    std::fs::rename(&temp_path, target)
 }
 
 #[cfg(test)]

@@ -4,16 +4,16 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::agent::{Agent, Plan};
-use crate::programs::{found, install_as_root, install_node_modules, is_there, run};
+use crate::agent::{Agent, AgentSpec};
+use crate::print_notice;
+use crate::programs::{find_in_path, install_as_root, install_node_modules, is_installed, run};
 use crate::project;
 use crate::scratch::Scratch;
-use crate::tell;
 
 /// Environment variable that overrides the path of Chromium.
-const OVERRIDE: &str = "CHROMIUM";
+const CHROMIUM_ENV: &str = "CHROMIUM";
 /// Secret of the management token of the cluster with ACLs enabled.
-const TOKEN: &str = "5b1c2d3e-4f50-4617-8293-a4b5c6d7e8f9";
+const MANAGEMENT_TOKEN: &str = "5b1c2d3e-4f50-4617-8293-a4b5c6d7e8f9";
 /// Executable names of the browser, in search order.
 const BROWSERS: [&str; 4] = ["chromium", "chromium-browser", "google-chrome", "chrome"];
 
@@ -21,7 +21,7 @@ const BROWSERS: [&str; 4] = ["chromium", "chromium-browser", "google-chrome", "c
 #[derive(Debug, Clone)]
 pub struct Browser {
     chromium: PathBuf,
-    folder: PathBuf,
+    dir: PathBuf,
 }
 
 /// Locates the browser, installing missing packages when running as root on Debian. The one-line
@@ -32,54 +32,54 @@ pub fn prepare() -> Result<Browser, String> {
         "the web UI tests need Chromium: on Debian, apt-get install chromium; elsewhere, set \
          CHROMIUM=PATH",
     )?;
-    if !is_there("node") || !is_there("npm") {
+    if !is_installed("node") || !is_installed("npm") {
         return Err(
             "the web UI tests need Node.js 18 or newer with npm: on Debian, apt-get install \
              nodejs npm"
                 .to_owned(),
         );
     }
-    let folder = project::root().join("tests/browser");
-    install_node_modules(&folder)?;
-    Ok(Browser { chromium, folder })
+    let dir = project::root().join("tests/browser");
+    install_node_modules(&dir)?;
+    Ok(Browser { chromium, dir })
 }
 
 impl Browser {
     /// Type-checks all scripts, including those served to browsers.
     pub fn check_types(&self) -> Result<(), String> {
-        run(Command::new("npm").args(["run", "--silent", "types"]).current_dir(&self.folder))
+        run(Command::new("npm").args(["run", "--silent", "types"]).current_dir(&self.dir))
     }
 
     /// Runs `script` against three temporary clusters. The third has ACLs enabled.
     pub fn run(&self, script: &str, arguments: &[String], consul: &Path) -> Result<(), String> {
         let scratch = Scratch::new("browser")
             .map_err(|e| format!("cannot create a temporary directory: {e}"))?;
-        let start = |node: &str, datacenter: &str, more: &str| {
-            let mut plan = Plan::new(consul, node, datacenter);
-            plan.more = format!("ui_config {{ enabled = true }}\n{more}");
+        let start = |node: &str, datacenter: &str, extra_hcl: &str| {
+            let mut plan = AgentSpec::new(consul, node, datacenter);
+            plan.extra_hcl = format!("ui_config {{ enabled = true }}\n{extra_hcl}");
             Agent::start(&scratch, plan)
         };
-        let guarded = format!(
-            "acl {{ enabled = true default_policy = \"deny\" tokens {{ initial_management = \"{TOKEN}\" }} }}"
+        let acl_config = format!(
+            "acl {{ enabled = true default_policy = \"deny\" tokens {{ initial_management = \"{MANAGEMENT_TOKEN}\" }} }}"
         );
         let clusters = [
             start("server-01", "dc1", "")?,
             start("server-02", "dc2", "")?,
-            start("server-03", "dc3", &guarded)?,
+            start("server-03", "dc3", &acl_config)?,
         ];
         let [first, second, third] =
             clusters.each_ref().map(|agent| format!("http://127.0.0.1:{}", agent.plan.http));
         let mut node = Command::new("node");
         node.arg("--test-reporter=spec")
-            .arg(self.folder.join(script))
+            .arg(self.dir.join(script))
             .args(arguments)
             .current_dir(project::root());
         node.env("CLUSTER_01", first).env("CLUSTER_02", second).env("CHROMIUM", &self.chromium);
-        node.env("CLUSTER_03", third).env("CLUSTER_03_TOKEN", TOKEN);
+        node.env("CLUSTER_03", third).env("CLUSTER_03_TOKEN", MANAGEMENT_TOKEN);
         let outcome = run(&mut node);
         if outcome.is_err() {
-            drop(scratch.leave_folder());
-            tell(&format!("Server logs are in {}", scratch.folder().display()));
+            drop(scratch.keep_dir());
+            print_notice(&format!("Server logs are in {}", scratch.dir().display()));
         }
         outcome
     }
@@ -87,15 +87,15 @@ impl Browser {
 
 /// Returns the required Debian packages that are not installed.
 fn missing_packages() -> Vec<&'static str> {
-    let wanted = [
+    let packages = [
         ("chromium", chromium().is_some()),
-        ("nodejs", is_there("node")),
-        ("npm", is_there("npm")),
+        ("nodejs", is_installed("node")),
+        ("npm", is_installed("npm")),
     ];
-    wanted.into_iter().filter(|(_, is_there)| !is_there).map(|(package, _)| package).collect()
+    packages.into_iter().filter(|(_, installed)| !installed).map(|(package, _)| package).collect()
 }
 
 fn chromium() -> Option<PathBuf> {
-    let named = std::env::var_os(OVERRIDE).map(PathBuf::from);
-    named.or_else(|| BROWSERS.into_iter().find_map(found))
+    let named = std::env::var_os(CHROMIUM_ENV).map(PathBuf::from);
+    named.or_else(|| BROWSERS.into_iter().find_map(find_in_path))
 }

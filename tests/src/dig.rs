@@ -13,7 +13,7 @@ pub struct Reply {
     /// OPT record (`version: 0, flags:; udp: 1232`) and client subnet, or empty if absent.
     pub edns: String,
     /// Extended DNS error (RFC 8914) including its code, or empty if absent.
-    pub hint: String,
+    pub extended_error: String,
     pub question: Vec<String>,
     pub answer: Vec<String>,
     pub authority: Vec<String>,
@@ -24,23 +24,23 @@ pub struct Reply {
 }
 
 /// Returns `true` if `dig` is installed.
-pub fn is_present() -> bool {
+pub fn is_installed() -> bool {
     let version = Command::new("dig").arg("-v").stdin(Stdio::null()).output();
     version.is_ok_and(|output| output.status.success())
 }
 
 /// Installs `dig` if it is missing and permissions allow. The error explains how to install it.
 pub fn prepare() -> Result<(), String> {
-    if !is_present() {
+    if !is_installed() {
         crate::programs::install_as_root(&["dnsutils"])?;
     }
     let missing = "some DNS tests need dig: on Debian, apt-get install dnsutils";
-    is_present().then_some(()).ok_or_else(|| missing.to_owned())
+    is_installed().then_some(()).ok_or_else(|| missing.to_owned())
 }
 
 /// Queries the loopback server on `port`. `question` holds dig's arguments, such as
 /// `web.service.consul SRV +tcp`. Fails if there is no response.
-pub fn ask(port: u16, question: &str) -> Result<Reply, String> {
+pub fn query(port: u16, question: &str) -> Result<Reply, String> {
     let port = port.to_string();
     let output = Command::new("dig")
         // `-r` ignores the user's ~/.digrc.
@@ -49,13 +49,13 @@ pub fn ask(port: u16, question: &str) -> Result<Reply, String> {
         .stdin(Stdio::null())
         .output()
         .map_err(|e| format!("cannot start dig: {e}"))?;
-    Reply::read(&String::from_utf8_lossy(&output.stdout))
-        .map_err(|why| format!("dig -p {port} {question}: {why}"))
+    Reply::parse(&String::from_utf8_lossy(&output.stdout))
+        .map_err(|error| format!("dig -p {port} {question}: {error}"))
 }
 
 impl Reply {
     /// Parses dig's output.
-    pub fn read(text: &str) -> Result<Self, String> {
+    pub fn parse(text: &str) -> Result<Self, String> {
         let mut reply = Self::default();
         let mut section: Option<&str> = None;
         for line in text.lines() {
@@ -66,7 +66,7 @@ impl Reply {
             } else if let Some(rest) = line.strip_prefix("; EDNS: ") {
                 reply.edns = rest.to_owned();
             } else if let Some(rest) = line.strip_prefix("; EDE: ") {
-                reply.hint = rest.to_owned();
+                reply.extended_error = rest.to_owned();
             } else if let Some(rest) = line.strip_prefix("; CLIENT-SUBNET: ") {
                 reply.edns += &format!(" subnet: {rest}");
             } else if let Some(rest) = line.strip_prefix(";; MSG SIZE  rcvd: ") {
@@ -76,7 +76,7 @@ impl Reply {
             } else if let Some(section) = section
                 && !line.trim().is_empty()
             {
-                reply.section(section)?.push(record(line));
+                reply.section(section)?.push(normalize_record(line));
             }
         }
         for section in [&mut reply.answer, &mut reply.authority, &mut reply.additional] {
@@ -97,7 +97,7 @@ impl Reply {
 }
 
 /// Collapses a record's whitespace and masks the SOA serial, which is a timestamp.
-pub fn record(line: &str) -> String {
+pub fn normalize_record(line: &str) -> String {
     let mut words: Vec<&str> = line.trim_start_matches(';').split_whitespace().collect();
     if let [_name, _ttl, _class, "SOA", _server, _mailbox, serial, ..] = words.as_mut_slice() {
         *serial = "SERIAL";
@@ -109,7 +109,7 @@ pub fn record(line: &str) -> String {
 mod tests {
     use super::*;
 
-    const PRINTED: &str = "\n; <<>> DiG 9.18 <<>> x\n;; Got answer:\n\
+    const DIG_OUTPUT: &str = "\n; <<>> DiG 9.18 <<>> x\n;; Got answer:\n\
         ;; ->>HEADER<<- opcode: QUERY, status: NXDOMAIN, id: 46799\n\
         ;; flags: qr aa rd; QUERY: 1, ANSWER: 2, AUTHORITY: 1, ADDITIONAL: 1\n\
         ;; WARNING: recursion requested but not available\n\n;; OPT PSEUDOSECTION:\n\
@@ -121,7 +121,7 @@ mod tests {
 
     #[test]
     fn parses_dig_output_and_fails_without_response() {
-        let reply = Reply::read(PRINTED).unwrap();
+        let reply = Reply::parse(DIG_OUTPUT).unwrap();
         assert_eq!((reply.status.as_str(), reply.flags.as_str()), ("NXDOMAIN", "qr aa rd"));
         assert_eq!(reply.edns, "version: 0, flags:; udp: 1232 subnet: 192.0.2.0/24/0");
         assert_eq!(reply.question, ["a.consul. IN SRV"]);
@@ -132,6 +132,6 @@ mod tests {
         let soa = "consul. 0 IN SOA ns.consul. hostmaster.consul. SERIAL 3600 600 86400 0";
         assert_eq!(reply.authority, [soa]);
         assert_eq!((reply.additional.len(), reply.size), (0, 117));
-        assert!(Reply::read(";; communications error to 127.0.0.1#1: refused\n").is_err());
+        assert!(Reply::parse(";; communications error to 127.0.0.1#1: refused\n").is_err());
     }
 }

@@ -5,17 +5,17 @@ use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 
 use serde_json::Value;
 
-use crate::poll::PATIENCE;
+use crate::poll::WAIT_TIMEOUT;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Answer {
+pub struct HttpReply {
     pub status: u16,
     /// Raw header lines, excluding the status line.
     pub headers: Vec<String>,
     pub body: String,
 }
 
-impl Answer {
+impl HttpReply {
     /// Parses the body as JSON, or returns `Null` if it is not valid JSON.
     pub fn json(&self) -> Value {
         serde_json::from_str(&self.body).unwrap_or(Value::Null)
@@ -32,23 +32,23 @@ impl Answer {
 }
 
 /// Sends a request to a loopback port. Fails if no complete response is received.
-pub fn request(port: u16, method: &str, path: &str, body: &str) -> Result<Answer, String> {
-    request_as(None, port, method, path, body)
+pub fn request(port: u16, method: &str, path: &str, body: &str) -> Result<HttpReply, String> {
+    request_with_token(None, port, method, path, body)
 }
 
 /// Like `request`, with an optional ACL token.
-pub fn request_as(
+pub fn request_with_token(
     token: Option<&str>,
     port: u16,
     method: &str,
     path: &str,
     body: &str,
-) -> Result<Answer, String> {
+) -> Result<HttpReply, String> {
     let token = token.map(|token| format!("X-Consul-Token: {token}\r\n")).unwrap_or_default();
     let failed = |e: std::io::Error| format!("{method} {path}: {e}");
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-    let mut stream = TcpStream::connect_timeout(&address, PATIENCE).map_err(failed)?;
-    stream.set_read_timeout(Some(PATIENCE)).map_err(failed)?;
+    let mut stream = TcpStream::connect_timeout(&address, WAIT_TIMEOUT).map_err(failed)?;
+    stream.set_read_timeout(Some(WAIT_TIMEOUT)).map_err(failed)?;
     let length = body.len();
     let head = format!(
         "{method} {path} HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\n{token}Content-Length: {length}\r\nConnection: close\r\n\r\n"
@@ -60,22 +60,22 @@ pub fn request_as(
     parse(&bytes).ok_or_else(|| format!("{method} {path}: truncated response"))
 }
 
-fn parse(bytes: &[u8]) -> Option<Answer> {
+fn parse(bytes: &[u8]) -> Option<HttpReply> {
     let end = bytes.windows(4).position(|window| window == b"\r\n\r\n")?;
     let head = String::from_utf8_lossy(&bytes[..end]).into_owned();
     let mut lines = head.lines();
     let status = lines.next()?.split(' ').nth(1)?.parse().ok()?;
-    let mut answer =
-        Answer { status, headers: lines.map(str::to_owned).collect(), body: String::new() };
+    let mut response =
+        HttpReply { status, headers: lines.map(str::to_owned).collect(), body: String::new() };
     let rest = &bytes[end + 4..];
-    let body = if answer.header("Transfer-Encoding").is_some_and(|coding| coding == "chunked") {
+    let body = if response.header("Transfer-Encoding").is_some_and(|coding| coding == "chunked") {
         dechunk(rest)?
     } else {
-        let length = answer.header("Content-Length").and_then(|length| length.parse().ok());
+        let length = response.header("Content-Length").and_then(|length| length.parse().ok());
         rest.get(..length.unwrap_or(rest.len()))?.to_vec()
     };
-    answer.body = String::from_utf8_lossy(&body).into_owned();
-    Some(answer)
+    response.body = String::from_utf8_lossy(&body).into_owned();
+    Some(response)
 }
 
 fn dechunk(mut rest: &[u8]) -> Option<Vec<u8>> {

@@ -24,7 +24,6 @@ pub mod clients;
 pub mod dig;
 pub mod dns;
 pub mod http;
-pub mod keeper;
 pub mod lint;
 pub mod log;
 pub mod mirror;
@@ -33,13 +32,14 @@ pub mod poll;
 pub mod ports;
 pub mod process;
 pub mod random;
+pub mod reaper;
 pub mod scratch;
 pub mod serve_http;
 
+mod notice;
 mod programs;
-mod tell;
 
-pub use tell::tell;
+pub use notice::print_notice;
 
 pub mod walkthrough;
 

@@ -23,7 +23,7 @@ enum Language {
 pub fn prepare() -> Result<(), String> {
     let missing =
         "the linters need Node.js 18 or newer with npm: on Debian, apt-get install nodejs npm";
-    programs::is_there("npm").then_some(()).ok_or_else(|| missing.to_owned())
+    programs::is_installed("npm").then_some(()).ok_or_else(|| missing.to_owned())
 }
 
 /// Lints the scripts among `files` (root-relative path and contents) and returns their count.
@@ -66,9 +66,9 @@ fn language(path: &str, text: &str) -> Option<Language> {
 
 /// Runs ESLint. Type checking is part of the browser tests.
 fn javascript(root: &Path, paths: &[&str]) -> Result<(), String> {
-    let folder = root.join("tests/lint");
-    programs::install_node_modules(&folder)?;
-    let mut eslint = Command::new(folder.join("node_modules/.bin/eslint"));
+    let dir = root.join("tests/lint");
+    programs::install_node_modules(&dir)?;
+    let mut eslint = Command::new(dir.join("node_modules/.bin/eslint"));
     eslint.args(["--max-warnings=0", "--config=tests/lint/eslint.config.js"]);
     run(eslint.args(paths).current_dir(root))
 }
@@ -94,7 +94,7 @@ fn go(root: &Path, paths: &[&str]) -> Result<(), String> {
 }
 
 fn shell(root: &Path, paths: &[&str]) -> Result<(), String> {
-    let shellcheck = programs::unpacked("shellcheck", &root.join("target/lint/debian"))?;
+    let shellcheck = programs::find_or_unpack("shellcheck", &root.join("target/lint/debian"))?;
     run(shellcheck.command().args(paths).current_dir(root))
 }
 

@@ -8,48 +8,55 @@ use crate::agent::Agent;
 
 /// Compares all instances of an exported service on both sides. `peer` is the importer's name for
 /// the exporter. The error shows the first difference.
-pub fn same(exporter: &Agent, importer: &Agent, peer: &str, service: &str) -> Result<(), String> {
+pub fn check_service(
+    exporter: &Agent,
+    importer: &Agent,
+    peer: &str,
+    service: &str,
+) -> Result<(), String> {
     let path = format!("/v1/health/service/{service}");
-    let theirs = exporter.ask("GET", &path, "")?;
-    let ours = importer.ask("GET", &format!("{path}?peer={peer}"), "")?;
-    compare(&theirs, &ours, peer).map_err(|why| format!("{service} of {peer}: {why}"))
+    let exporter_rows = exporter.request_json("GET", &path, "")?;
+    let importer_rows = importer.request_json("GET", &format!("{path}?peer={peer}"), "")?;
+    compare(&exporter_rows, &importer_rows, peer)
+        .map_err(|error| format!("{service} of {peer}: {error}"))
 }
 
-/// Like [`same`], for a wildcard export: the importer must have all of the exporter's services and
+/// Like [`check_service`], for a wildcard export: the importer must have all of the exporter's services and
 /// no others.
-pub fn all_the_same(exporter: &Agent, importer: &Agent, peer: &str) -> Result<(), String> {
-    let exported = exporter.ask("GET", "/v1/catalog/services", "")?;
+pub fn check_all_services(exporter: &Agent, importer: &Agent, peer: &str) -> Result<(), String> {
+    let exported = exporter.request_json("GET", "/v1/catalog/services", "")?;
     let mut exported = names(&exported);
     exported.remove("consul");
     let imported = imported_names(importer, peer)?;
     if let Some(name) = exported.symmetric_difference(&imported).next() {
         let side = if exported.contains(name) { "exported" } else { "imported" };
-        let (theirs, ours) = (exported.len(), imported.len());
+        let (exported_count, imported_count) = (exported.len(), imported.len());
         return Err(format!(
-            "{name} of {peer} is only {side}; {theirs} services are exported, {ours} imported"
+            "{name} of {peer} is only {side}; {exported_count} services are exported, {imported_count} imported"
         ));
     }
-    exported.iter().try_for_each(|service| same(exporter, importer, peer, service))
+    exported.iter().try_for_each(|service| check_service(exporter, importer, peer, service))
 }
 
 /// Returns the names of the services with instances imported from `peer`.
 pub fn imported_names(importer: &Agent, peer: &str) -> Result<BTreeSet<String>, String> {
     let path = format!("/v1/catalog/services?peer={peer}");
-    let mut imported = names(&importer.ask("GET", &path, "")?);
+    let mut imported = names(&importer.request_json("GET", &path, "")?);
     // The importer synthesizes these proxies for mesh clients.
     imported.retain(|name| !name.ends_with("-sidecar-proxy"));
     Ok(imported)
 }
 
 /// Compares the exporter's and the importer's health responses for one service.
-pub fn compare(theirs: &Value, ours: &Value, peer: &str) -> Result<(), String> {
-    let expected = sorted(rows(theirs).iter().map(|row| exported(row, peer)).collect());
-    let found = sorted(rows(ours).iter().cloned().map(without_indexes).collect());
+pub fn compare(exporter_rows: &Value, importer_rows: &Value, peer: &str) -> Result<(), String> {
+    let expected = sorted(rows(exporter_rows).iter().map(|row| exported(row, peer)).collect());
+    let found = sorted(rows(importer_rows).iter().cloned().map(without_indexes).collect());
     if expected == found {
         return Ok(());
     }
-    let differs = (0..expected.len().max(found.len())).find(|i| expected.get(*i) != found.get(*i));
-    let i = differs.unwrap_or_default();
+    let first_mismatch =
+        (0..expected.len().max(found.len())).find(|i| expected.get(*i) != found.get(*i));
+    let i = first_mismatch.unwrap_or_default();
     Err(format!(
         "{} instances are exported, {} imported; the first that differs:\nexported {}\nimported {}",
         expected.len(),
@@ -59,12 +66,12 @@ pub fn compare(theirs: &Value, ours: &Value, peer: &str) -> Result<(), String> {
     ))
 }
 
-fn names(answer: &Value) -> BTreeSet<String> {
-    answer.as_object().into_iter().flat_map(|services| services.keys().cloned()).collect()
+fn names(response: &Value) -> BTreeSet<String> {
+    response.as_object().into_iter().flat_map(|services| services.keys().cloned()).collect()
 }
 
-fn rows(answer: &Value) -> &[Value] {
-    answer.as_array().map(Vec::as_slice).unwrap_or_default()
+fn rows(response: &Value) -> &[Value] {
+    response.as_array().map(Vec::as_slice).unwrap_or_default()
 }
 
 fn sorted(mut rows: Vec<Value>) -> Vec<Value> {
@@ -136,9 +143,14 @@ mod tests {
 
     #[test]
     fn detects_any_change_to_imported_row() {
-        let theirs = json!([instance("a"), instance("b")]);
-        let ours = json!([exported(&theirs[1], "peer"), exported(&theirs[0], "peer")]);
-        assert_eq!(compare(&theirs, &ours, "peer"), Ok(()), "order and indexes are ignored");
+        let exporter_rows = json!([instance("a"), instance("b")]);
+        let importer_rows =
+            json!([exported(&exporter_rows[1], "peer"), exported(&exporter_rows[0], "peer")]);
+        assert_eq!(
+            compare(&exporter_rows, &importer_rows, "peer"),
+            Ok(()),
+            "order and indexes are ignored"
+        );
         for (pointer, value) in [
             ("/1/Service/Port", json!(81)),
             ("/1/Service/Address", json!("10.1.0.2")),
@@ -148,13 +160,13 @@ mod tests {
             ("/1/Service/ID", json!("c")),
             ("/1", json!(null)),
         ] {
-            let mut changed = ours.clone();
+            let mut changed = importer_rows.clone();
             *changed.pointer_mut(pointer).unwrap() = value;
-            assert!(compare(&theirs, &changed, "peer").is_err(), "{pointer}");
+            assert!(compare(&exporter_rows, &changed, "peer").is_err(), "{pointer}");
         }
-        let why = compare(&theirs, &json!([ours[0]]), "peer").unwrap_err();
-        assert!(why.starts_with("2 instances are exported, 1 imported; "), "{why}");
-        assert!(compare(&json!([theirs[0]]), &ours, "peer").is_err());
-        assert!(compare(&theirs, &ours, "another").is_err());
+        let error = compare(&exporter_rows, &json!([importer_rows[0]]), "peer").unwrap_err();
+        assert!(error.starts_with("2 instances are exported, 1 imported; "), "{error}");
+        assert!(compare(&json!([exporter_rows[0]]), &importer_rows, "peer").is_err());
+        assert!(compare(&exporter_rows, &importer_rows, "another").is_err());
     }
 }

@@ -4,19 +4,19 @@ use std::time::{Duration, Instant};
 
 /// Default timeout for operations that are quick on an idle machine. It is generous enough for a
 /// slow, busy machine and only elapses on failure.
-pub const PATIENCE: Duration = Duration::from_secs(300);
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(300);
 
-const PAUSE: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Retries `attempt` until it succeeds or the timeout elapses, then returns the last attempt's
 /// error.
-pub fn until<T, E>(within: Duration, mut attempt: impl FnMut() -> Result<T, E>) -> Result<T, E> {
-    let deadline = Instant::now() + within;
+pub fn until<T, E>(timeout: Duration, mut attempt: impl FnMut() -> Result<T, E>) -> Result<T, E> {
+    let deadline = Instant::now() + timeout;
     loop {
         match attempt() {
             Ok(value) => return Ok(value),
             Err(error) if Instant::now() >= deadline => return Err(error),
-            Err(_) => std::thread::sleep(PAUSE),
+            Err(_) => std::thread::sleep(POLL_INTERVAL),
         }
     }
 }
@@ -27,10 +27,10 @@ mod tests {
 
     #[test]
     fn retries_until_success() {
-        let mut left = 3;
+        let mut remaining = 3;
         let outcome = until(Duration::from_secs(30), || {
-            left -= 1;
-            if left == 0 { Ok("done") } else { Err(left) }
+            remaining -= 1;
+            if remaining == 0 { Ok("done") } else { Err(remaining) }
         });
         assert_eq!(outcome, Ok("done"));
     }

@@ -12,33 +12,33 @@ use crate::random::Random;
 const RANGE: Range<u16> = 12_000..31_000;
 
 /// Upper bounds to which `RANGE` may shrink while leaving enough ports.
-const ENOUGH: Range<u16> = 14_000..RANGE.end;
+const USABLE_RANGE_ENDS: Range<u16> = 14_000..RANGE.end;
 
 /// Ports reserved for the data directories of earlier releases (`tests/data/released`).
-pub const RELEASED: Range<u16> = 23_100..23_300;
+pub const RELEASE_DATA_PORTS: Range<u16> = 23_100..23_300;
 
 /// Ports reserved because the sample Consul snapshot archives dial them.
-pub const ARCHIVED: [u16; 2] = [30_405, 24_505];
+pub const ARCHIVE_PORTS: [u16; 2] = [30_405, 24_505];
 
 /// Ports that test agents advertise, without listening, to match the Consul recordings.
-const RECORDED: [Range<u16>; 2] = [18_300..18_303, 28_300..28_303];
+const RECORDED_PORTS: [Range<u16>; 2] = [18_300..18_303, 28_300..28_303];
 
 /// File in which Linux exposes the ephemeral port range.
-const OUTGOING: &str = "/proc/sys/net/ipv4/ip_local_port_range";
+const EPHEMERAL_RANGE_FILE: &str = "/proc/sys/net/ipv4/ip_local_port_range";
 
-static GIVEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
+static ALLOCATED: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
 
 /// Returns `count` ports that are free for TCP and UDP and not yet allocated by this process.
 pub fn free(count: usize) -> Vec<u16> {
     let mut random = Random::seeded(Random::fresh_seed() ^ (u64::from(std::process::id()) << 32));
-    let mut given = GIVEN.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-    let outgoing = std::fs::read_to_string(OUTGOING).unwrap_or_default();
-    let range = below(&outgoing);
+    let mut allocated = ALLOCATED.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+    let ephemeral = std::fs::read_to_string(EPHEMERAL_RANGE_FILE).unwrap_or_default();
+    let range = range_below_ephemeral(&ephemeral);
     let mut ports = Vec::new();
     while ports.len() < count {
         let port = range.start + random.below(u64::from(range.end - range.start)) as u16;
-        if !given.contains(&port) && is_free(port) {
-            given.insert(port);
+        if !allocated.contains(&port) && is_free(port) {
+            allocated.insert(port);
             ports.push(port);
         }
     }
@@ -46,22 +46,22 @@ pub fn free(count: usize) -> Vec<u16> {
 }
 
 /// Allocates a single free port.
-pub fn one() -> u16 {
+pub fn free_port() -> u16 {
     free(1)[0]
 }
 
 /// Returns the candidate ports below the ephemeral range, or all of `RANGE` if that would leave too
 /// few.
-fn below(outgoing: &str) -> Range<u16> {
-    let first = outgoing.split_whitespace().next().and_then(|first| first.parse().ok());
-    RANGE.start..first.filter(|first| ENOUGH.contains(first)).unwrap_or(RANGE.end)
+fn range_below_ephemeral(ephemeral: &str) -> Range<u16> {
+    let first = ephemeral.split_whitespace().next().and_then(|first| first.parse().ok());
+    RANGE.start..first.filter(|first| USABLE_RANGE_ENDS.contains(first)).unwrap_or(RANGE.end)
 }
 
 fn is_free(port: u16) -> bool {
     let address = (Ipv4Addr::LOCALHOST, port);
-    !RELEASED.contains(&port)
-        && !RECORDED.iter().any(|ports| ports.contains(&port))
-        && !ARCHIVED.contains(&port)
+    !RELEASE_DATA_PORTS.contains(&port)
+        && !RECORDED_PORTS.iter().any(|ports| ports.contains(&port))
+        && !ARCHIVE_PORTS.contains(&port)
         && TcpListener::bind(address).is_ok()
         && UdpSocket::bind(address).is_ok()
 }
@@ -72,20 +72,20 @@ mod tests {
 
     #[test]
     fn range_ends_below_ephemeral_ports() {
-        for (outgoing, range) in [
+        for (ephemeral, range) in [
             ("32768\t60999\n", RANGE),
             ("", RANGE),
             ("16000\t65535\n", 12_000..16_000),
             ("1024 65535", RANGE),
         ] {
-            assert_eq!(below(outgoing), range, "{outgoing}");
+            assert_eq!(range_below_ephemeral(ephemeral), range, "{ephemeral}");
         }
     }
 
     #[test]
     fn skips_bound_reserved_and_already_allocated_ports() {
-        assert!(!is_free(RELEASED.start));
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, one())).unwrap();
+        assert!(!is_free(RELEASE_DATA_PORTS.start));
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, free_port())).unwrap();
         assert!(!is_free(listener.local_addr().unwrap().port()));
         let ports: BTreeSet<u16> = free(50).into_iter().collect();
         assert_eq!(ports.len(), 50);

@@ -8,17 +8,17 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use crate::keeper::Keeper;
+use crate::reaper::Reaper;
 use crate::{log, poll};
 
-/// A running process. It is killed on drop unless `leave` was called.
+/// A running process. It is killed on drop unless `detach` was called.
 #[derive(Debug)]
 pub struct Process {
     name: String,
     child: Child,
     log: PathBuf,
-    keeper: Arc<Mutex<Keeper>>,
-    leave: bool,
+    reaper: Arc<Mutex<Reaper>>,
+    detach: bool,
 }
 
 impl Process {
@@ -28,14 +28,14 @@ impl Process {
         name: &str,
         mut command: Command,
         log: PathBuf,
-        keeper: Arc<Mutex<Keeper>>,
+        reaper: Arc<Mutex<Reaper>>,
     ) -> io::Result<Self> {
         let output = File::options().create(true).append(true).open(&log)?;
         let errors = output.try_clone()?;
         command.stdin(Stdio::null()).stdout(output).stderr(errors).process_group(0);
         let child = command.spawn()?;
-        keeper.lock().unwrap_or_else(PoisonError::into_inner).add(child.id())?;
-        Ok(Self { name: name.to_owned(), child, log, keeper, leave: false })
+        reaper.lock().unwrap_or_else(PoisonError::into_inner).add_group(child.id())?;
+        Ok(Self { name: name.to_owned(), child, log, reaper, detach: false })
     }
 
     pub fn name(&self) -> &str {
@@ -57,45 +57,45 @@ impl Process {
     }
 
     /// Returns the exit status, or `None` if the process is still running.
-    pub fn ended(&mut self) -> Option<ExitStatus> {
+    pub fn exit_status(&mut self) -> Option<ExitStatus> {
         self.child.try_wait().ok().flatten()
     }
 
     /// Sends a signal by its name, such as `INT`.
     pub fn signal(&self, name: &str) -> io::Result<()> {
-        let order = format!("kill -{name} {}", self.id());
-        Command::new("sh").args(["-c", &order]).status().map(drop)
+        let script = format!("kill -{name} {}", self.id());
+        Command::new("sh").args(["-c", &script]).status().map(drop)
     }
 
     /// Kills the process group with SIGKILL and waits for the process to exit.
     pub fn kill(&mut self) -> io::Result<()> {
-        let order = format!("kill -9 -{}", self.id());
-        Command::new("sh").args(["-c", &order]).stderr(Stdio::null()).status()?;
+        let script = format!("kill -9 -{}", self.id());
+        Command::new("sh").args(["-c", &script]).stderr(Stdio::null()).status()?;
         self.child.kill()?;
         self.child.wait().map(drop)
     }
 
     /// Waits for the process to exit, up to a timeout.
-    pub fn wait(&mut self, within: Duration) -> Result<ExitStatus, String> {
-        let outcome = poll::until(within, || self.ended().ok_or(()));
-        outcome.map_err(|()| format!("{} is still running after {within:?}", self.name))
+    pub fn wait(&mut self, timeout: Duration) -> Result<ExitStatus, String> {
+        let outcome = poll::until(timeout, || self.exit_status().ok_or(()));
+        outcome.map_err(|()| format!("{} is still running after {timeout:?}", self.name))
     }
 
     /// Keeps the process running when this handle is dropped.
-    pub fn leave(&mut self) {
-        self.leave = true;
+    pub fn detach(&mut self) {
+        self.detach = true;
     }
 }
 
 impl Drop for Process {
     fn drop(&mut self) {
-        if self.leave {
+        if self.detach {
             return;
         }
-        if self.ended().is_none() {
+        if self.exit_status().is_none() {
             drop(self.kill());
         }
-        let mut keeper = self.keeper.lock().unwrap_or_else(PoisonError::into_inner);
-        drop(keeper.drop_group(self.child.id()));
+        let mut reaper = self.reaper.lock().unwrap_or_else(PoisonError::into_inner);
+        drop(reaper.remove_group(self.child.id()));
     }
 }

@@ -4,13 +4,13 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 /// Searches `PATH` for `program`.
-pub(crate) fn found(program: &str) -> Option<PathBuf> {
-    let folders = std::env::var_os("PATH")?;
-    std::env::split_paths(&folders).map(|folder| folder.join(program)).find(|path| path.is_file())
+pub(crate) fn find_in_path(program: &str) -> Option<PathBuf> {
+    let dirs = std::env::var_os("PATH")?;
+    std::env::split_paths(&dirs).map(|dir| dir.join(program)).find(|path| path.is_file())
 }
 
-pub(crate) fn is_there(program: &str) -> bool {
-    found(program).is_some()
+pub(crate) fn is_installed(program: &str) -> bool {
+    find_in_path(program).is_some()
 }
 
 /// Runs a command with inherited stdout and stderr.
@@ -25,49 +25,49 @@ pub(crate) fn run(command: &mut Command) -> Result<(), String> {
 
 /// Returns `true` if `file` exists and is at least as new as `than`.
 pub(crate) fn is_newer(file: &Path, than: &Path) -> bool {
-    let changed = |path: &Path| path.metadata().and_then(|metadata| metadata.modified()).ok();
-    changed(file).is_some_and(|file| changed(than).is_some_and(|than| file >= than))
+    let modified = |path: &Path| path.metadata().and_then(|metadata| metadata.modified()).ok();
+    modified(file).is_some_and(|file| modified(than).is_some_and(|than| file >= than))
 }
 
 /// Installs the packages in the directory's `package-lock.json` unless they are up to date.
-pub(crate) fn install_node_modules(folder: &Path) -> Result<(), String> {
+pub(crate) fn install_node_modules(dir: &Path) -> Result<(), String> {
     // npm writes this file after a complete install.
-    let installed = folder.join("node_modules/.package-lock.json");
-    if is_newer(&installed, &folder.join("package-lock.json")) {
+    let installed = dir.join("node_modules/.package-lock.json");
+    if is_newer(&installed, &dir.join("package-lock.json")) {
         return Ok(());
     }
     run(Command::new("npm")
         .args(["ci", "--no-progress", "--no-audit", "--no-fund"])
-        .current_dir(folder))
+        .current_dir(dir))
 }
 
 /// Returns the interpreter of a virtualenv with the lock file's packages, creating it if needed.
-pub(crate) fn python(lock: &Path, folder: &Path) -> Result<PathBuf, String> {
-    let python = folder.join("bin/python");
-    let done = folder.join("installed");
-    if !is_newer(&done, lock) {
-        run(Command::new("python3").args(["-m", "venv", "--clear"]).arg(folder))?;
+pub(crate) fn python(lock: &Path, dir: &Path) -> Result<PathBuf, String> {
+    let python = dir.join("bin/python");
+    let marker = dir.join("installed");
+    if !is_newer(&marker, lock) {
+        run(Command::new("python3").args(["-m", "venv", "--clear"]).arg(dir))?;
         let pip = ["-m", "pip", "install", "--quiet", "--require-hashes", "--requirement"];
         run(Command::new(&python).args(pip).arg(lock))?;
-        std::fs::write(&done, "").map_err(|e| format!("{}: {e}", done.display()))?;
+        std::fs::write(&marker, "").map_err(|e| format!("{}: {e}", marker.display()))?;
     }
     Ok(python)
 }
 
 /// Installs Debian packages when running as root on Debian, and does nothing otherwise.
 pub(crate) fn install_as_root(packages: &[&str]) -> Result<(), String> {
-    if packages.is_empty() || !is_ours_to_install() {
+    if packages.is_empty() || !can_install() {
         return Ok(());
     }
-    crate::tell(&format!("Installing {} …", packages.join(", ")));
+    crate::print_notice(&format!("Installing {} …", packages.join(", ")));
     run(apt().arg("update"))?;
     run(apt().args(["install", "--yes", "--no-install-recommends"]).args(packages))
 }
 
-fn is_ours_to_install() -> bool {
+fn can_install() -> bool {
     let id = Command::new("id").arg("-u").output();
     let is_root = id.is_ok_and(|output| output.stdout.trim_ascii() == b"0");
-    is_root && is_there("apt-get")
+    is_root && is_installed("apt-get")
 }
 
 fn apt() -> Command {
@@ -78,12 +78,12 @@ fn apt() -> Command {
 
 /// An executable and the directory of any libraries unpacked with it.
 #[derive(Debug, Clone)]
-pub(crate) struct Unpacked {
+pub(crate) struct Program {
     program: PathBuf,
     libraries: Option<PathBuf>,
 }
 
-impl Unpacked {
+impl Program {
     /// Returns a command that runs the program.
     pub(crate) fn command(&self) -> Command {
         let mut command = Command::new(&self.program);
@@ -96,11 +96,11 @@ impl Unpacked {
 
 /// Finds `name` in `PATH`, or else unpacks the Debian package of that name into a directory without
 /// installing it or starting services.
-pub(crate) fn unpacked(name: &str, folder: &Path) -> Result<Unpacked, String> {
-    if let Some(program) = found(name) {
-        return Ok(Unpacked { program, libraries: None });
+pub(crate) fn find_or_unpack(name: &str, dir: &Path) -> Result<Program, String> {
+    if let Some(program) = find_in_path(name) {
+        return Ok(Program { program, libraries: None });
     }
-    let root = folder.join(name);
+    let root = dir.join(name);
     let program = |root: &Path| {
         ["usr/bin", "usr/sbin"]
             .map(|bin| root.join(bin).join(name))
@@ -114,17 +114,17 @@ pub(crate) fn unpacked(name: &str, folder: &Path) -> Result<Unpacked, String> {
     }
     let program = program(&root)
         .ok_or_else(|| format!("Debian package {name} contains no program of that name"))?;
-    Ok(Unpacked { program, libraries: libraries(&root) })
+    Ok(Program { program, libraries: libraries(&root) })
 }
 
 /// Downloads and unpacks a package and its missing dependencies.
 fn unpack(package: &str, root: &Path) -> Result<(), String> {
     std::fs::create_dir_all(root).map_err(|e| format!("{}: {e}", root.display()))?;
-    let packages = match needed(package)? {
+    let packages = match packages_to_install(package)? {
         packages if !packages.is_empty() => packages,
         _ => {
             run(Command::new("apt-get").args(["--quiet=2", "update"]))?;
-            needed(package)?
+            packages_to_install(package)?
         }
     };
     run(Command::new("apt-get").args(["--quiet=2", "download"]).args(packages).current_dir(root))?;
@@ -138,7 +138,7 @@ fn unpack(package: &str, root: &Path) -> Result<(), String> {
 }
 
 /// Returns the packages that `apt-get install` would install.
-fn needed(package: &str) -> Result<Vec<String>, String> {
+fn packages_to_install(package: &str) -> Result<Vec<String>, String> {
     let plan = Command::new("apt-get")
         .args(["install", "--simulate", "--no-install-recommends", package])
         .env("LC_ALL", "C")
@@ -151,8 +151,8 @@ fn needed(package: &str) -> Result<Vec<String>, String> {
 
 /// Returns the multiarch library directory, such as `usr/lib/x86_64-linux-gnu`.
 fn libraries(root: &Path) -> Option<PathBuf> {
-    let folders = std::fs::read_dir(root.join("usr/lib")).ok()?;
-    folders.filter_map(Result::ok).map(|folder| folder.path()).find(|path| {
+    let dirs = std::fs::read_dir(root.join("usr/lib")).ok()?;
+    dirs.filter_map(Result::ok).map(|dir| dir.path()).find(|path| {
         path.file_name().is_some_and(|name| name.to_string_lossy().ends_with("-linux-gnu"))
     })
 }
@@ -163,8 +163,8 @@ mod tests {
 
     #[test]
     fn finds_program_in_path() {
-        assert!(found("sh").is_some_and(|path| path.ends_with("sh")));
-        assert_eq!(found("no-such-program"), None);
+        assert!(find_in_path("sh").is_some_and(|path| path.ends_with("sh")));
+        assert_eq!(find_in_path("no-such-program"), None);
     }
 
     #[test]

@@ -5,34 +5,34 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use crate::keeper::Keeper;
 use crate::process::Process;
 use crate::random::Random;
+use crate::reaper::Reaper;
 
 /// Cloneable handle to a run's directory. Cleanup happens when the last handle is dropped.
 #[derive(Debug, Clone)]
 pub struct Scratch {
-    folder: PathBuf,
-    keeper: Arc<Mutex<Keeper>>,
+    dir: PathBuf,
+    reaper: Arc<Mutex<Reaper>>,
 }
 
 impl Scratch {
     /// Creates an empty directory under the system's temporary directory.
     pub fn new(purpose: &str) -> io::Result<Self> {
         let name = format!("consul-{purpose}-{}-{:06}", std::process::id(), Random::fresh_seed());
-        let folder = std::env::temp_dir().join(name);
-        std::fs::create_dir(&folder)?;
-        let folder = folder.canonicalize()?;
-        let keeper = Arc::new(Mutex::new(Keeper::start(Some(&folder))?));
-        Ok(Self { folder, keeper })
+        let dir = std::env::temp_dir().join(name);
+        std::fs::create_dir(&dir)?;
+        let dir = dir.canonicalize()?;
+        let reaper = Arc::new(Mutex::new(Reaper::start(Some(&dir))?));
+        Ok(Self { dir, reaper })
     }
 
-    pub fn folder(&self) -> &Path {
-        &self.folder
+    pub fn dir(&self) -> &Path {
+        &self.dir
     }
 
     pub fn path(&self, name: &str) -> PathBuf {
-        self.folder.join(name)
+        self.dir.join(name)
     }
 
     pub fn write(&self, name: &str, text: &str) -> io::Result<PathBuf> {
@@ -44,32 +44,32 @@ impl Scratch {
     /// Spawns a process that is killed at the end of the run. Its output goes to `NAME.log`.
     pub fn spawn(&self, name: &str, command: Command) -> io::Result<Process> {
         let log = self.path(&format!("{name}.log"));
-        Process::start(name, command, log, Arc::clone(&self.keeper))
+        Process::start(name, command, log, Arc::clone(&self.reaper))
     }
 
     /// Preserves the directory after the run.
-    pub fn leave_folder(&self) -> io::Result<()> {
-        self.keeper().leave_folder()
+    pub fn keep_dir(&self) -> io::Result<()> {
+        self.reaper().keep_dir()
     }
 
     /// Preserves the directory and the processes after the run.
-    pub fn leave_all(&self) -> io::Result<()> {
-        self.keeper().leave_all()
+    pub fn keep_all(&self) -> io::Result<()> {
+        self.reaper().keep_all()
     }
 
-    fn keeper(&self) -> MutexGuard<'_, Keeper> {
-        self.keeper.lock().unwrap_or_else(PoisonError::into_inner)
+    fn reaper(&self) -> MutexGuard<'_, Reaper> {
+        self.reaper.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Returns the total size of all files under `directory`, in bytes. Files deleted concurrently
 /// count as zero.
-pub fn bytes_below(directory: &Path) -> io::Result<u64> {
+pub fn dir_size(directory: &Path) -> io::Result<u64> {
     let mut sum = 0;
     for file in std::fs::read_dir(directory)? {
         let file = file?;
         let bytes = match file.metadata() {
-            Ok(metadata) if metadata.is_dir() => bytes_below(&file.path()),
+            Ok(metadata) if metadata.is_dir() => dir_size(&file.path()),
             metadata => metadata.map(|metadata| metadata.len()),
         };
         sum += match bytes {
@@ -91,7 +91,7 @@ mod tests {
         for name in ["a", "inner/b", "inner/c"] {
             scratch.write(name, "four").unwrap();
         }
-        assert_eq!(bytes_below(scratch.folder()).unwrap(), 12);
-        assert!(bytes_below(&scratch.path("nowhere")).is_err());
+        assert_eq!(dir_size(scratch.dir()).unwrap(), 12);
+        assert!(dir_size(&scratch.path("nowhere")).is_err());
     }
 }

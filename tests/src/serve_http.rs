@@ -14,12 +14,12 @@ pub fn run(port: u16) -> io::Result<()> {
     for stream in listener.incoming() {
         let (stream, healthy) = (stream?, Arc::clone(&healthy));
         // Ignore clients that disconnect mid-request.
-        std::thread::spawn(move || drop(answer(stream, port, &healthy)));
+        std::thread::spawn(move || drop(handle_connection(stream, port, &healthy)));
     }
     Ok(())
 }
 
-fn answer(stream: TcpStream, port: u16, healthy: &AtomicBool) -> io::Result<()> {
+fn handle_connection(stream: TcpStream, port: u16, healthy: &AtomicBool) -> io::Result<()> {
     stream.set_read_timeout(Some(Duration::from_secs(10)))?;
     let mut reader = BufReader::new(stream);
     let mut request = String::new();

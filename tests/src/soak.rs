@@ -10,11 +10,11 @@ mod side;
 
 mod churn;
 
-mod crew;
+mod worker_pool;
 
 mod sample;
 
-mod equal;
+mod convergence;
 mod settle;
 
 mod minute;
@@ -22,10 +22,10 @@ mod report;
 
 mod run;
 
-pub use minute::Minute;
-pub use report::{After, Report, Rest};
+pub use minute::MinuteStats;
+pub use report::{FinalState, IdleUsage, Report};
 pub use run::run;
 pub use sample::Sample;
 pub use side::Settings;
-pub use stop::Stop;
+pub use stop::StopSignal;
 pub use tally::Counts;

@@ -28,8 +28,8 @@ mod peered;
 mod run;
 
 pub use ledger::{Content, Ledger, Loss, Table, check};
-pub use peered::{Peered, SERVICES, run_peered};
+pub use peered::{PeeredStorm, SERVICES, run_peered};
 pub use report::Report;
 pub use run::{Settings, Storm, run};
-pub use syncs::Syncs;
-pub use view::{View, first_answers};
+pub use syncs::SyncStats;
+pub use view::{View, first_responses};

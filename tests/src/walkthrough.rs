@@ -12,4 +12,4 @@ mod run;
 mod shell;
 mod shown;
 
-pub use run::{Outcome, Settings, Stop, run};
+pub use run::{Failure, Outcome, Settings, run};

@@ -15,14 +15,14 @@ pub(crate) fn profile(args: &[String]) -> Result<(), String> {
     start(&["profile"], args)
 }
 
-fn start(verb: &[&str], args: &[String]) -> Result<(), String> {
+fn start(subcommand: &[&str], args: &[String]) -> Result<(), String> {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     // Keep the working directory: binary paths are relative to it.
     let status = Command::new(cargo)
         .args(["run", "--quiet", "--release", "--package", "bench", "--manifest-path"])
         .arg(root().join("Cargo.toml"))
         .arg("--")
-        .args(verb)
+        .args(subcommand)
         .args(args)
         .status()
         .map_err(|e| format!("cannot start cargo: {e}"))?;

@@ -14,24 +14,24 @@ use crate::arguments;
 const USAGE: &str = "cargo xtask demo [--keep] [--seed=N] [--fail-at=export]";
 
 /// Environment variable that enables the failpoint that blocks peering exports.
-const HELD_BACK: (&str, &str) = ("FAILPOINTS", "peering-export=return");
+const BLOCK_EXPORT_ENV: (&str, &str) = ("FAILPOINTS", "peering-export=return");
 
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Request {
+struct Options {
     keep: bool,
     seed: Option<u64>,
     fail_at_export: bool,
 }
 
 pub(crate) fn run(args: &[String]) -> Result<(), String> {
-    let request = parse(args)?;
-    let build = if request.fail_at_export { Build::Failpoints } else { Build::Plain };
-    let mut settings = prepare(build, request.seed)?;
-    settings.keep = request.keep;
-    walk(&settings)
+    let options = parse(args)?;
+    let build = if options.fail_at_export { Build::Failpoints } else { Build::Plain };
+    let mut settings = prepare(build, options.seed)?;
+    settings.keep = options.keep;
+    run_walkthrough(&settings)
 }
 
-fn walk(settings: &Settings) -> Result<(), String> {
+fn run_walkthrough(settings: &Settings) -> Result<(), String> {
     println!("docs/start/walkthrough.md with seed {}", settings.seed);
     let outcome = walkthrough::run(settings, &mut std::io::stdout().lock());
     let outcome = outcome.map_err(|stop| format!("\nThe walkthrough {stop}"))?;
@@ -45,15 +45,15 @@ fn prepare(build: Build, seed: Option<u64>) -> Result<Settings, String> {
     let page = std::fs::read_to_string(&page).map_err(|e| format!("{}: {e}", page.display()))?;
     println!("Building consul …");
     let consul = binary::path(build)?;
-    let own = own_program()?;
+    let xtask = current_program()?;
     let env = match build {
         Build::Plain => Vec::new(),
-        Build::Failpoints => vec![(HELD_BACK.0.to_owned(), HELD_BACK.1.to_owned())],
+        Build::Failpoints => vec![(BLOCK_EXPORT_ENV.0.to_owned(), BLOCK_EXPORT_ENV.1.to_owned())],
     };
     Ok(Settings {
         page,
         consul,
-        serve_http: format!("'{}' serve-http", own.display()),
+        serve_http: format!("'{}' serve-http", xtask.display()),
         seed: seed.unwrap_or_else(Random::fresh_seed),
         env,
         keep: false,
@@ -61,7 +61,7 @@ fn prepare(build: Build, seed: Option<u64>) -> Result<Settings, String> {
 }
 
 /// Returns the path of this program. On Linux it stays valid if the binary is rebuilt meanwhile.
-pub(crate) fn own_program() -> Result<PathBuf, String> {
+pub(crate) fn current_program() -> Result<PathBuf, String> {
     let running = PathBuf::from(format!("/proc/{}/exe", std::process::id()));
     match running.exists() {
         true => Ok(running),
@@ -69,20 +69,20 @@ pub(crate) fn own_program() -> Result<PathBuf, String> {
     }
 }
 
-fn parse(args: &[String]) -> Result<Request, String> {
-    let mut request = Request::default();
+fn parse(args: &[String]) -> Result<Options, String> {
+    let mut options = Options::default();
     for (name, value) in arguments::read(args, &["--keep"], USAGE)? {
         let unexpected = || arguments::unexpected(name, USAGE);
         match (name, value) {
-            ("--keep", None) => request.keep = true,
-            ("--fail-at", Some("export")) => request.fail_at_export = true,
+            ("--keep", None) => options.keep = true,
+            ("--fail-at", Some("export")) => options.fail_at_export = true,
             ("--seed", Some(value)) => {
-                request.seed = Some(value.parse().map_err(|_| unexpected())?);
+                options.seed = Some(value.parse().map_err(|_| unexpected())?);
             }
             _ => return Err(unexpected()),
         }
     }
-    Ok(request)
+    Ok(options)
 }
 
 #[cfg(test)]
@@ -92,9 +92,9 @@ mod tests {
     #[test]
     fn parses_arguments_and_rejects_unknown_ones() {
         let parse = |line| parse(&arguments::words(line));
-        let all = Request { keep: true, seed: Some(7), fail_at_export: true };
+        let all = Options { keep: true, seed: Some(7), fail_at_export: true };
         assert_eq!(parse("--keep --seed 7 --fail-at=export"), Ok(all));
-        assert_eq!(parse("--seed=9").map(|request| request.seed), Ok(Some(9)));
+        assert_eq!(parse("--seed=9").map(|options| options.seed), Ok(Some(9)));
         for line in ["--loud", "--seed", "--seed x", "--fail-at=list", "--keep=1"] {
             assert!(parse(line).is_err(), "{line}");
         }

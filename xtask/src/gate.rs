@@ -44,17 +44,17 @@ pub(crate) fn test(args: &[String]) -> Result<(), String> {
         println!("{tests} tests in {} binaries", artifacts.suites.len());
         Ok(())
     })?;
-    let (mut jobs, mut left_out) = jobs::plan(&root, &artifacts, selection)?;
+    let (mut jobs, mut skipped_jobs) = jobs::plan(&root, &artifacts, selection)?;
     let logs = root.join("target/test-logs");
     if quick {
         let unchanged = jobs.extract_if(.., |job| job.stamp(&logs).is_current()).count();
-        left_out.extend(["clippy".to_owned(), "linters".to_owned()]);
-        left_out.push(format!("{unchanged} binaries that passed before and have not changed"));
+        skipped_jobs.extend(["clippy".to_owned(), "linters".to_owned()]);
+        skipped_jobs.push(format!("{unchanged} binaries that passed before and have not changed"));
     }
     step::timed("tests", || report(&pool::run(jobs, jobs::concurrency(), &logs)))?;
     println!("\nAll steps passed in {}.", step::duration(start.elapsed()));
-    if !left_out.is_empty() {
-        println!("Not run: {}.", left_out.join(", "));
+    if !skipped_jobs.is_empty() {
+        println!("Not run: {}.", skipped_jobs.join(", "));
     }
     Ok(())
 }

@@ -27,7 +27,7 @@ use tarball::Member;
 const USAGE: &str = "cargo xtask package [--binary=PATH]";
 
 pub(crate) fn run(args: &[String]) -> Result<(), String> {
-    let binary = match given(args)? {
+    let binary = match binary_argument(args)? {
         Some(path) => path,
         None => {
             println!("Building consul for distribution; this takes about 28 CPU-minutes …");
@@ -55,7 +55,7 @@ pub(crate) fn run(args: &[String]) -> Result<(), String> {
     Ok(())
 }
 
-fn given(args: &[String]) -> Result<Option<PathBuf>, String> {
+fn binary_argument(args: &[String]) -> Result<Option<PathBuf>, String> {
     match arguments::read(args, &[], USAGE)?.as_slice() {
         [] => Ok(None),
         [("--binary", Some(path))] => Ok(Some(PathBuf::from(path))),
@@ -68,7 +68,10 @@ fn manual(binary: &Path) -> Result<Vec<u8>, String> {
     let path = binary.canonicalize().map_err(|e| format!("{}: {e}", binary.display()))?;
     let output = Command::new(path).arg("-manual").output();
     let output = output.map_err(|e| {
-        format!("cannot run {}: {e}; package it on a machine of the same architecture", binary.display())
+        format!(
+            "cannot run {}: {e}; package it on a machine of the same architecture",
+            binary.display()
+        )
     })?;
     if output.status.success() && output.stdout.starts_with(b".TH") {
         Ok(output.stdout)

@@ -8,24 +8,24 @@ use std::time::Duration;
 
 use product_tests::binary::{self, Build};
 use product_tests::random::Random;
-use product_tests::soak::{self, Settings, Stop};
+use product_tests::soak::{self, Settings, StopSignal};
 use signal_hook::consts::SIGINT;
 
 use crate::arguments;
 
 const USAGE: &str = "cargo xtask soak [--minutes=N] [--seed=N] [--binary=PATH | --debug]";
-const MINUTES: u64 = 60;
+const DEFAULT_MINUTES: u64 = 60;
 
 /// The binary to test.
 #[derive(Debug, PartialEq, Eq)]
 enum Binary {
     Optimized,
     Debug,
-    Given(PathBuf),
+    Path(PathBuf),
 }
 
 #[derive(Debug, PartialEq, Eq)]
-struct Request {
+struct Options {
     minutes: u64,
     seed: Option<u64>,
     binary: Binary,
@@ -33,10 +33,10 @@ struct Request {
 
 /// Runs the soak test. Fails on resource growth, leaks, divergence or data loss.
 pub(crate) fn run(args: &[String]) -> Result<(), String> {
-    let request = parse(args)?;
-    let seed = request.seed.unwrap_or_else(Random::fresh_seed);
-    let binary = match request.binary {
-        Binary::Given(path) => {
+    let options = parse(args)?;
+    let seed = options.seed.unwrap_or_else(Random::fresh_seed);
+    let binary = match options.binary {
+        Binary::Path(path) => {
             path.canonicalize().map_err(|e| format!("{}: {e}", path.display()))?
         }
         Binary::Debug => {
@@ -48,42 +48,42 @@ pub(crate) fn run(args: &[String]) -> Result<(), String> {
             binary::optimized()?
         }
     };
-    let span = Duration::from_secs(60 * request.minutes);
-    println!("{} minutes with seed {seed}", request.minutes);
-    let settings = Settings { binary, span, seed, stop: stop_at_interrupt()? };
+    let duration = Duration::from_secs(60 * options.minutes);
+    println!("{} minutes with seed {seed}", options.minutes);
+    let settings = Settings { binary, duration, seed, stop: stop_at_interrupt()? };
     let report = soak::run(&settings, &mut std::io::stdout().lock())?;
     println!("\n{report}");
     report.verdict()
 }
 
 /// The first Ctrl-C ends the run and leaves time for its report; the second ends this program.
-fn stop_at_interrupt() -> Result<Stop, String> {
+fn stop_at_interrupt() -> Result<StopSignal, String> {
     let failed = |e| format!("cannot catch Ctrl-C: {e}");
     let interrupted = Arc::new(AtomicBool::new(false));
     // Order matters: the first signal must not find the flag set.
     signal_hook::flag::register_conditional_shutdown(SIGINT, 130, Arc::clone(&interrupted))
         .map_err(failed)?;
     signal_hook::flag::register(SIGINT, Arc::clone(&interrupted)).map_err(failed)?;
-    Ok(Stop::at(interrupted))
+    Ok(StopSignal::with_flag(interrupted))
 }
 
-fn parse(args: &[String]) -> Result<Request, String> {
-    let mut request = Request { minutes: MINUTES, seed: None, binary: Binary::Optimized };
+fn parse(args: &[String]) -> Result<Options, String> {
+    let mut options = Options { minutes: DEFAULT_MINUTES, seed: None, binary: Binary::Optimized };
     for (name, value) in arguments::read(args, &["--debug"], USAGE)? {
         let unexpected = || arguments::unexpected(name, USAGE);
         match (name, value) {
-            ("--debug", None) => request.binary = Binary::Debug,
+            ("--debug", None) => options.binary = Binary::Debug,
             ("--minutes", Some(value)) => {
-                request.minutes = arguments::positive(value).ok_or_else(unexpected)?;
+                options.minutes = arguments::positive(value).ok_or_else(unexpected)?;
             }
             ("--seed", Some(value)) => {
-                request.seed = Some(value.parse().map_err(|_| unexpected())?);
+                options.seed = Some(value.parse().map_err(|_| unexpected())?);
             }
-            ("--binary", Some(value)) => request.binary = Binary::Given(PathBuf::from(value)),
+            ("--binary", Some(value)) => options.binary = Binary::Path(PathBuf::from(value)),
             _ => return Err(unexpected()),
         }
     }
-    Ok(request)
+    Ok(options)
 }
 
 #[cfg(test)]
@@ -93,11 +93,11 @@ mod tests {
     #[test]
     fn parses_arguments_and_rejects_unknown_ones() {
         let parse = |line| parse(&arguments::words(line));
-        let default = Request { minutes: 60, seed: None, binary: Binary::Optimized };
+        let default = Options { minutes: 60, seed: None, binary: Binary::Optimized };
         assert_eq!(parse(""), Ok(default));
-        let given = Request { minutes: 5, seed: Some(9), binary: Binary::Given("a/b".into()) };
-        assert_eq!(parse("--minutes=5 --seed 9 --binary=a/b"), Ok(given));
-        assert_eq!(parse("--debug").map(|request| request.binary), Ok(Binary::Debug));
+        let custom = Options { minutes: 5, seed: Some(9), binary: Binary::Path("a/b".into()) };
+        assert_eq!(parse("--minutes=5 --seed 9 --binary=a/b"), Ok(custom));
+        assert_eq!(parse("--debug").map(|options| options.binary), Ok(Binary::Debug));
         for line in ["--minutes", "--minutes=0", "--seed=x", "--binary", "--loud=1", "--loud"] {
             assert!(parse(line).is_err(), "{line}");
         }

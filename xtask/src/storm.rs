@@ -8,10 +8,10 @@ use product_tests::storm::{self, Settings};
 use crate::arguments;
 
 const USAGE: &str = "cargo xtask storm [--peered] [--rounds=N] [--seed=N]";
-const ROUNDS: u32 = 200;
+const DEFAULT_ROUNDS: u32 = 200;
 
 #[derive(Debug, PartialEq, Eq)]
-struct Request {
+struct Options {
     peered: bool,
     rounds: u32,
     seed: Option<u64>,
@@ -20,13 +20,13 @@ struct Request {
 /// Runs the crash loop. Fails on data loss, if peers do not converge, or if a long run saw no
 /// snapshot or no kill during a full sync.
 pub(crate) fn run(args: &[String]) -> Result<(), String> {
-    let request = parse(args)?;
-    let seed = request.seed.unwrap_or_else(Random::fresh_seed);
+    let options = parse(args)?;
+    let seed = options.seed.unwrap_or_else(Random::fresh_seed);
     println!("Building consul …");
-    let settings = Settings { binary: binary::path(Build::Plain)?, rounds: request.rounds, seed };
-    println!("{} rounds with seed {seed}", request.rounds);
+    let settings = Settings { binary: binary::path(Build::Plain)?, rounds: options.rounds, seed };
+    println!("{} rounds with seed {seed}", options.rounds);
     let mut out = std::io::stdout().lock();
-    let report = if request.peered {
+    let report = if options.peered {
         storm::run_peered(&settings, storm::SERVICES, &mut out)?
     } else {
         storm::run(&settings, &mut out)?
@@ -36,22 +36,22 @@ pub(crate) fn run(args: &[String]) -> Result<(), String> {
     report.verdict()
 }
 
-fn parse(args: &[String]) -> Result<Request, String> {
-    let mut request = Request { peered: false, rounds: ROUNDS, seed: None };
+fn parse(args: &[String]) -> Result<Options, String> {
+    let mut options = Options { peered: false, rounds: DEFAULT_ROUNDS, seed: None };
     for (name, value) in arguments::read(args, &["--peered"], USAGE)? {
         let unexpected = || arguments::unexpected(name, USAGE);
         match (name, value) {
-            ("--peered", None) => request.peered = true,
+            ("--peered", None) => options.peered = true,
             ("--rounds", Some(value)) => {
-                request.rounds = arguments::positive(value).ok_or_else(unexpected)?;
+                options.rounds = arguments::positive(value).ok_or_else(unexpected)?;
             }
             ("--seed", Some(value)) => {
-                request.seed = Some(value.parse().map_err(|_| unexpected())?);
+                options.seed = Some(value.parse().map_err(|_| unexpected())?);
             }
             _ => return Err(unexpected()),
         }
     }
-    Ok(request)
+    Ok(options)
 }
 
 #[cfg(test)]
@@ -61,9 +61,9 @@ mod tests {
     #[test]
     fn parses_arguments_and_rejects_unknown_ones() {
         let parse = |line| parse(&arguments::words(line));
-        assert_eq!(parse(""), Ok(Request { peered: false, rounds: 200, seed: None }));
-        let request = Request { peered: true, rounds: 7, seed: Some(9) };
-        assert_eq!(parse("--rounds=7 --peered --seed 9"), Ok(request));
+        assert_eq!(parse(""), Ok(Options { peered: false, rounds: 200, seed: None }));
+        let options = Options { peered: true, rounds: 7, seed: Some(9) };
+        assert_eq!(parse("--rounds=7 --peered --seed 9"), Ok(options));
         for line in [
             "--rounds",
             "--rounds=0",

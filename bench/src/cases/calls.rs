@@ -1,35 +1,36 @@
 //! Calls through a pair of sidecars: 64 callers with small responses, then one with large
 //! responses.
 
-use super::{Numbers, each, milliseconds};
-use crate::bed::{Bed, Maker};
+use super::{Measurements, cpu_per_response, milliseconds};
+use crate::harness::{Harness, Target};
 use crate::limit;
 use crate::load::{Job, Reply, drive};
 use crate::sidecars::Sidecars;
 
 const CALLERS: usize = 64;
-const LONG: usize = 1 << 20;
+const LARGE_RESPONSE_BYTES: usize = 1 << 20;
 
-pub(super) async fn run(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
-    let sidecars = Sidecars::start(bed, maker).await?;
+pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measurements, String> {
+    let sidecars = Sidecars::start(harness, target).await?;
     let before = sidecars.cpu()?;
     let callers = vec![Caller::new(limit::KEY_BYTES); CALLERS];
-    let (mut short, _) = drive(sidecars.port, callers, bed.window).await?;
-    let cpu = each(sidecars.cpu()?.saturating_sub(before), short.answers);
-    let (long, _) = drive(sidecars.port, vec![Caller::new(LONG)], bed.window).await?;
-    let mut numbers = vec![
+    let (mut short, _) = drive(sidecars.port, callers, harness.window).await?;
+    let cpu = cpu_per_response(sidecars.cpu()?.saturating_sub(before), short.responses);
+    let (long, _) =
+        drive(sidecars.port, vec![Caller::new(LARGE_RESPONSE_BYTES)], harness.window).await?;
+    let mut results = vec![
         ("rate", short.rate()),
         ("p99", short.latency(99)),
-        ("stream", long.rate() * LONG as f64 / 1e6),
+        ("stream", long.rate() * LARGE_RESPONSE_BYTES as f64 / 1e6),
     ];
-    if *maker != Maker::Limit {
-        numbers.extend([
+    if *target != Target::Limit {
+        results.extend([
             ("first", milliseconds(sidecars.first_call)),
             ("cpu", cpu),
-            ("rss", sidecars.megabytes()?),
+            ("rss", sidecars.resident_mb()?),
         ]);
     }
-    Ok(numbers)
+    Ok(results)
 }
 
 #[derive(Clone)]
@@ -40,7 +41,7 @@ struct Caller {
 
 impl Caller {
     fn new(length: usize) -> Self {
-        Self { request: limit::fixed(length), length }
+        Self { request: limit::fixed_request(length), length }
     }
 }
 

@@ -4,10 +4,10 @@
 use futures_util::future::try_join_all;
 use serde_json::{Value, json};
 
-use super::Numbers;
-use super::cost::{self, Wanted};
-use crate::bed::{Bed, Maker};
-use crate::catalog::TOGETHER;
+use super::Measurements;
+use super::cost::{self, ExpectedBody};
+use crate::catalog::CONCURRENCY;
+use crate::harness::{Harness, Target};
 use crate::load::{Connection, request};
 use crate::server::Server;
 
@@ -17,67 +17,67 @@ const SOURCES: usize = 50;
 /// Name of the one service that has many sources.
 const POPULAR: &str = "popular";
 
-const DENIED: Wanted = Wanted::Exactly(r#"{"Allowed":false}"#);
+const DENIED: ExpectedBody = ExpectedBody::Exactly(r#"{"Allowed":false}"#);
 
-pub(super) async fn run(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
-    if *maker == Maker::Limit {
+pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measurements, String> {
+    if *target == Target::Limit {
         return Ok(Vec::new());
     }
-    let server = bed.start_empty(maker, "").await?;
-    fill(&server, bed.size()).await?;
-    server.rest().await?;
+    let server = harness.start_empty(target, "").await?;
+    populate(&server, harness.size()).await?;
+    server.wait_until_idle().await?;
 
     let source = |number| {
         let path =
             format!("/v1/connect/intentions/exact?source=new-{number}&destination={POPULAR}");
         request("PUT", &path, r#"{ "Action": "allow" }"#)
     };
-    let intention = |number| write(&intentions(&format!("new-{number}"), bed.size()));
+    let intention = |number| write_request(&intentions(&format!("new-{number}"), harness.size()));
     let defaults = |number| {
         let name = format!("service-{number}");
-        write(&json!({ "Kind": "service-defaults", "Name": name, "Protocol": "http" }))
+        write_request(&json!({ "Kind": "service-defaults", "Name": name, "Protocol": "http" }))
     };
-    let mut numbers = vec![
-        ("source", cost::of_change(&server, source).await?),
-        ("intention", cost::of_change(&server, intention).await?),
-        ("defaults", cost::of_change(&server, defaults).await?),
+    let mut results = vec![
+        ("source", cost::write_cost(&server, source).await?),
+        ("intention", cost::write_cost(&server, intention).await?),
+        ("defaults", cost::write_cost(&server, defaults).await?),
     ];
     let check = |destination: &str| {
         let source = caller(destination, 0);
         format!("/v1/connect/intentions/check?source={source}&destination={destination}")
     };
     let matching = "/v1/connect/intentions/match?by=destination&name=service-0".to_owned();
-    for (id, destination, path, wanted) in [
+    for (id, destination, path, expected) in [
         ("call", "service-0", check("service-0"), DENIED),
         ("call_of_many", POPULAR, check(POPULAR), DENIED),
-        ("match", "service-0", matching, Wanted::Containing("service-0-caller-0")),
+        ("match", "service-0", matching, ExpectedBody::Containing("service-0-caller-0")),
     ] {
         let change = |text: &str| {
-            let mut entry = intentions(destination, bed.size());
+            let mut entry = intentions(destination, harness.size());
             entry["Meta"] = json!({ "change": text });
-            write(&entry)
+            write_request(&entry)
         };
-        numbers.push((id, cost::of_question(&server, (&path, wanted), change).await?));
+        results.push((id, cost::query_cost(&server, (&path, expected), change).await?));
     }
-    Ok(numbers)
+    Ok(results)
 }
 
-async fn fill(server: &Server, size: usize) -> Result<(), String> {
+async fn populate(server: &Server, size: usize) -> Result<(), String> {
     let client = |first: usize| async move {
         let mut connection = Connection::open(server.ports.http).await?;
-        for number in (first..size * DESTINATIONS).step_by(TOGETHER) {
+        for number in (first..size * DESTINATIONS).step_by(CONCURRENCY) {
             let entry = intentions(&format!("service-{number}"), size);
-            connection.ask(&write(&entry)).await?.succeeded()?;
+            connection.exchange_with_timeout(&write_request(&entry)).await?.succeeded()?;
         }
         Ok::<_, String>(())
     };
-    try_join_all((0..TOGETHER).map(client)).await?;
+    try_join_all((0..CONCURRENCY).map(client)).await?;
     let export =
         |number| json!({ "Name": format!("service-{number}"), "Consumers": [{ "Peer": "east" }] });
     let services: Vec<Value> = (0..size * EXPORTS).map(export).collect();
     let exports = json!({ "Kind": "exported-services", "Name": "default", "Services": services });
     for entry in [exports, intentions(POPULAR, size)] {
-        server.ask("PUT", "/v1/config", &entry.to_string()).await?;
+        server.request_json("PUT", "/v1/config", &entry.to_string()).await?;
     }
     Ok(())
 }
@@ -96,6 +96,6 @@ fn caller(destination: &str, number: usize) -> String {
     format!("{destination}-caller-{number}")
 }
 
-fn write(entry: &Value) -> Vec<u8> {
+fn write_request(entry: &Value) -> Vec<u8> {
     request("PUT", "/v1/config", &entry.to_string())
 }

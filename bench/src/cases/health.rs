@@ -7,38 +7,42 @@ use std::io::{Read, Write};
 use flate2::read::GzDecoder;
 use serde_json::Value;
 
-use super::{Numbers, measured};
-use crate::bed::{Bed, Maker};
+use super::{Measurements, measure_load};
 use crate::catalog::{expect_rows, register};
+use crate::harness::{Harness, Target};
 use crate::limit;
-use crate::load::{Connection, Job, Reply, request, request_of_go};
+use crate::load::{Connection, Job, Reply, go_client_request, request};
 use crate::server::Server;
 
 const CLIENTS: usize = 64;
 pub(super) const INSTANCES: usize = 20;
 pub(super) const SERVICE: &str = "web";
 const PATH: &str = "/v1/health/service/web?passing";
-const SAMPLE: u64 = 256;
+const VERIFY_EVERY: u64 = 256;
 
-pub(super) async fn run(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
-    let server = bed.start(maker).await?;
-    let (plain, of_go) = if server.is_limit() {
-        (Reader::of_limit(limit::HEALTH_BYTES), Reader::of_limit(limit::PACKED_HEALTH_BYTES))
+pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measurements, String> {
+    let server = harness.start(target).await?;
+    let (plain, gzip) = if server.is_limit() {
+        (
+            Reader::for_baseline(limit::HEALTH_BYTES),
+            Reader::for_baseline(limit::GZIPPED_HEALTH_BYTES),
+        )
     } else {
         register(&server, SERVICE, INSTANCES).await?;
-        let plain = Reader::begin(&server, request("GET", PATH, "")).await?;
-        (plain, Reader::begin(&server, request_of_go(PATH)).await?)
+        let plain = Reader::prime(&server, request("GET", PATH, "")).await?;
+        (plain, Reader::prime(&server, go_client_request(PATH)).await?)
     };
-    server.rest().await?;
-    let size = of_go.length as f64;
-    let (mut load, _, cpu) = measured(&server, vec![plain; CLIENTS], bed.window).await?;
-    let (load_of_go, _, cpu_of_go) = measured(&server, vec![of_go; CLIENTS], bed.window).await?;
+    server.wait_until_idle().await?;
+    let size = gzip.length as f64;
+    let (mut load, _, cpu) = measure_load(&server, vec![plain; CLIENTS], harness.window).await?;
+    let (gzip_load, _, gzip_cpu) =
+        measure_load(&server, vec![gzip; CLIENTS], harness.window).await?;
     Ok(vec![
         ("rate", load.rate()),
         ("p99", load.latency(99)),
         ("cpu", cpu),
-        ("go_rate", load_of_go.rate()),
-        ("go_cpu", cpu_of_go),
+        ("go_rate", gzip_load.rate()),
+        ("go_cpu", gzip_cpu),
         ("go_size", size),
     ])
 }
@@ -49,22 +53,22 @@ struct Reader {
     length: usize,
     /// Expected index, which is constant during the run. `None` for the baseline.
     index: Option<u64>,
-    read: u64,
+    reads: u64,
 }
 
 impl Reader {
-    fn of_limit(length: usize) -> Self {
-        Self { request: limit::fixed(length), length, index: None, read: 0 }
+    fn for_baseline(length: usize) -> Self {
+        Self { request: limit::fixed_request(length), length, index: None, reads: 0 }
     }
 
     /// Sends the request once and records the expected length and index.
-    async fn begin(server: &Server, request: Vec<u8>) -> Result<Self, String> {
+    async fn prime(server: &Server, request: Vec<u8>) -> Result<Self, String> {
         let mut connection = Connection::open(server.ports.http).await?;
-        let reply = connection.ask(&request).await?;
+        let reply = connection.exchange_with_timeout(&request).await?;
         reply.succeeded()?;
         expect_instances(reply.body)?;
         let (length, index) = (reply.body.len(), reply.index);
-        Ok(Self { request, length, index, read: 0 })
+        Ok(Self { request, length, index, reads: 0 })
     }
 }
 
@@ -94,8 +98,8 @@ impl Job for Reader {
                 self.length, self.index
             ));
         }
-        self.read += 1;
-        if self.index.is_some() && self.read.is_multiple_of(SAMPLE) {
+        self.reads += 1;
+        if self.index.is_some() && self.reads.is_multiple_of(VERIFY_EVERY) {
             expect_instances(reply.body)?;
         }
         Ok(())

@@ -6,57 +6,62 @@ use std::time::Instant;
 use futures_util::future::try_join_all;
 use tokio::time::sleep;
 
-use super::cost::{SETTLED, TIMES};
+use super::cost::{REPETITIONS, SETTLE_DELAY};
 use super::peering::{establish_as, export_everything_to};
-use super::{Numbers, median};
-use crate::bed::{Bed, Maker};
+use super::{Measurements, median};
 use crate::catalog::{expect_rows, instance, register_all, rows};
+use crate::harness::{Harness, Target};
 use crate::load::{Connection, Reply, request};
 use crate::server::Server;
-use crate::usage::fine_cpu;
+use crate::usage::precise_cpu;
 
 const SERVICES: usize = 2_000;
-const FEW: usize = 10;
+const SMOKE_TEST_SERVICES: usize = 10;
 const INSTANCES: usize = 5;
 /// Maximum number of peers. Each is a process that holds all instances.
-const MOST_PEERS: usize = 50;
+const MAX_PEERS: usize = 50;
 /// Path at which peers read the service that gains instances.
-const HEALTH: &str = "/v1/health/service/service-0?peer=exporting";
+const HEALTH_PATH: &str = "/v1/health/service/service-0?peer=exporting";
 
-pub(super) async fn run(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
-    if *maker == Maker::Limit {
+pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measurements, String> {
+    if *target == Target::Limit {
         return Ok(Vec::new());
     }
-    let hub = bed.start_empty(maker, "").await?;
-    let services = if bed.is_short() { FEW } else { SERVICES };
+    let hub = harness.start_empty(target, "").await?;
+    let services = if harness.is_smoke_test() { SMOKE_TEST_SERVICES } else { SERVICES };
     let services: Vec<String> = (0..services).map(|number| format!("service-{number}")).collect();
     register_all(&hub, &services, INSTANCES).await?;
-    let peers = connect_peers(bed, maker, &hub).await?;
-    try_join_all(peers.iter().map(|peer| imported(peer, &services))).await?;
-    try_join_all(peers.iter().chain([&hub]).map(Server::rest)).await?;
+    let peers = connect_peers(harness, target, &hub).await?;
+    try_join_all(peers.iter().map(|peer| wait_for_import(peer, &services))).await?;
+    try_join_all(peers.iter().chain([&hub]).map(Server::wait_until_idle)).await?;
 
     let mut writer = Connection::open(hub.ports.http).await?;
-    let (mut costs, mut spans) = (Vec::new(), Vec::new());
-    for before in (INSTANCES..).take(TIMES) {
+    let (mut costs, mut durations) = (Vec::new(), Vec::new());
+    for before in (INSTANCES..).take(REPETITIONS) {
         let readers = try_join_all(peers.iter().map(|peer| blocked_reader(peer, before))).await?;
-        sleep(SETTLED).await;
+        sleep(SETTLE_DELAY).await;
         let write = request("PUT", "/v1/catalog/register", &instance("service-0", before, "none"));
-        let (cpu, start) = (fine_cpu(hub.id())?, Instant::now());
-        writer.ask(&write).await?.succeeded()?;
-        try_join_all(readers.into_iter().map(|reader| woken(reader, before + 1))).await?;
-        spans.push(start.elapsed());
-        sleep(SETTLED).await;
-        costs.push(fine_cpu(hub.id())?.saturating_sub(cpu));
+        let (cpu, start) = (precise_cpu(hub.id())?, Instant::now());
+        writer.exchange_with_timeout(&write).await?.succeeded()?;
+        try_join_all(readers.into_iter().map(|reader| wait_for_instances(reader, before + 1)))
+            .await?;
+        durations.push(start.elapsed());
+        sleep(SETTLE_DELAY).await;
+        costs.push(precise_cpu(hub.id())?.saturating_sub(cpu));
     }
-    Ok(vec![("cpu", median(&costs)), ("all", median(&spans) / 1e3)])
+    Ok(vec![("cpu", median(&costs)), ("all", median(&durations) / 1e3)])
 }
 
-async fn connect_peers(bed: &Bed, maker: &Maker, hub: &Server) -> Result<Vec<Server>, String> {
-    let count = bed.size().min(MOST_PEERS);
+async fn connect_peers(
+    harness: &Harness,
+    target: &Target,
+    hub: &Server,
+) -> Result<Vec<Server>, String> {
+    let count = harness.size().min(MAX_PEERS);
     let names: Vec<String> = (0..count).map(|number| format!("peer-{number}")).collect();
     let mut peers = Vec::new();
     for name in &names {
-        let peer = bed.start_empty(maker, "").await?;
+        let peer = harness.start_empty(target, "").await?;
         establish_as(name, hub, &peer).await?;
         peers.push(peer);
     }
@@ -65,12 +70,12 @@ async fn connect_peers(bed: &Bed, maker: &Maker, hub: &Server) -> Result<Vec<Ser
 }
 
 /// Waits until a peer has all instances of these services.
-async fn imported(peer: &Server, services: &[String]) -> Result<(), String> {
+async fn wait_for_import(peer: &Server, services: &[String]) -> Result<(), String> {
     let mut reader = Connection::open(peer.ports.http).await?;
     for service in services {
-        let question = request("GET", &format!("/v1/health/service/{service}?peer=exporting"), "");
-        while instances_in(&reader.ask(&question).await?)? != INSTANCES {
-            sleep(SETTLED).await;
+        let query = request("GET", &format!("/v1/health/service/{service}?peer=exporting"), "");
+        while instances_in(&reader.exchange_with_timeout(&query).await?)? != INSTANCES {
+            sleep(SETTLE_DELAY).await;
         }
     }
     Ok(())
@@ -84,25 +89,25 @@ fn instances_in(reply: &Reply<'_>) -> Result<usize, String> {
 /// Checks that the service has `instances` instances and starts a blocking query for the next
 /// change.
 async fn blocked_reader(peer: &Server, instances: usize) -> Result<Connection, String> {
-    let now = peer.ask("GET", HEALTH, "").await?;
-    expect_rows(HEALTH, &now.json, instances)?;
+    let now = peer.request_json("GET", HEALTH_PATH, "").await?;
+    expect_rows(HEALTH_PATH, &now.json, instances)?;
     let mut reader = Connection::open(peer.ports.http).await?;
-    reader.send(&waiting(now.index)).await?;
+    reader.send(&blocking_request(now.index)).await?;
     Ok(reader)
 }
 
 /// Keeps blocking until a response has `instances` instances.
-async fn woken(mut reader: Connection, instances: usize) -> Result<(), String> {
+async fn wait_for_instances(mut reader: Connection, instances: usize) -> Result<(), String> {
     loop {
         let reply = reader.receive().await?;
         if instances_in(&reply)? == instances {
             return Ok(());
         }
-        let question = waiting(reply.index.unwrap_or(0));
-        reader.send(&question).await?;
+        let query = blocking_request(reply.index.unwrap_or(0));
+        reader.send(&query).await?;
     }
 }
 
-fn waiting(index: u64) -> Vec<u8> {
-    request("GET", &format!("{HEALTH}&index={index}"), "")
+fn blocking_request(index: u64) -> Vec<u8> {
+    request("GET", &format!("{HEALTH_PATH}&index={index}"), "")
 }

@@ -5,66 +5,72 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
-use super::cost::Wanted::{self, Exactly};
-use super::{Numbers, cost, milliseconds};
-use crate::bed::{Bed, Maker};
+use super::cost::ExpectedBody::{self, Exactly};
+use super::{Measurements, cost, milliseconds};
+use crate::harness::{Harness, Target};
 use crate::load::{Connection, request};
 use crate::server::Server;
 
 const KEYS: usize = 10_000;
 const DELETED: usize = 1_000;
-const VALUE: usize = 100;
+const VALUE_BYTES: usize = 100;
 /// Number of keys in one transaction.
 const OPERATIONS: usize = 50;
 
 /// Queries by metric ID.
-const QUESTIONS: [(&str, (&str, Wanted)); 2] = [
+const QUERIES: [(&str, (&str, ExpectedBody)); 2] = [
     ("deleted", ("/v1/kv/gone/?keys", Exactly(r#"["gone/but-one"]"#))),
     ("folders", ("/v1/kv/?keys&separator=/", Exactly(r#"["first","folder/","gone/"]"#))),
 ];
 
-pub(super) async fn run(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
-    if *maker == Maker::Limit {
+pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measurements, String> {
+    if *target == Target::Limit {
         return Ok(Vec::new());
     }
-    let mut server = bed.start_empty(maker, "").await?;
-    let keys = bed.size() * KEYS;
+    let mut server = harness.start_empty(target, "").await?;
+    let keys = harness.size() * KEYS;
     change_all(&server, "set", "folder", keys).await?;
-    server.ask("PUT", "/v1/kv/gone/but-one", "a value").await?;
+    server.request_json("PUT", "/v1/kv/gone/but-one", "a value").await?;
     for verb in ["set", "delete"] {
-        change_all(&server, verb, "gone", bed.size() * DELETED).await?;
+        change_all(&server, verb, "gone", harness.size() * DELETED).await?;
     }
-    server.rest().await?;
+    server.wait_until_idle().await?;
 
-    let mut numbers = Vec::new();
-    for (id, question) in QUESTIONS {
+    let mut results = Vec::new();
+    for (id, query) in QUERIES {
         let change = |text: &str| request("PUT", "/v1/kv/folder/changed", text);
-        numbers.push((id, cost::of_question(&server, question, change).await?));
+        results.push((id, cost::query_cost(&server, query, change).await?));
     }
-    numbers.push(("memory", server.megabytes()?));
-    numbers.push(("restart", milliseconds(bed.restart(&mut server).await?)));
-    server.rest().await?;
-    numbers.push(("memory_again", server.megabytes()?));
-    let last = server.ask("GET", &format!("/v1/kv/{}?raw", key("folder", keys - 1)), "").await?;
+    results.push(("memory", server.resident_mb()?));
+    results.push(("restart", milliseconds(harness.restart(&mut server).await?)));
+    server.wait_until_idle().await?;
+    results.push(("memory_again", server.resident_mb()?));
+    let last =
+        server.request_json("GET", &format!("/v1/kv/{}?raw", key("folder", keys - 1)), "").await?;
     match last.length {
-        VALUE => Ok(numbers),
-        length => Err(format!("after a restart the last key has {length} bytes, not {VALUE}")),
+        VALUE_BYTES => Ok(results),
+        length => {
+            Err(format!("after a restart the last key has {length} bytes, not {VALUE_BYTES}"))
+        }
     }
 }
 
 /// Sets or deletes `keys` keys under a prefix.
-async fn change_all(server: &Server, verb: &str, folder: &str, keys: usize) -> Result<(), String> {
+async fn change_all(server: &Server, verb: &str, prefix: &str, keys: usize) -> Result<(), String> {
     let mut connection = Connection::open(server.ports.http).await?;
-    let value = STANDARD.encode([b'x'; VALUE]);
+    let value = STANDARD.encode([b'x'; VALUE_BYTES]);
     let operation =
-        |number| json!({ "KV": { "Verb": verb, "Key": key(folder, number), "Value": value } });
+        |number| json!({ "KV": { "Verb": verb, "Key": key(prefix, number), "Value": value } });
     for first in (0..keys).step_by(OPERATIONS) {
         let body: Value = (first..keys.min(first + OPERATIONS)).map(operation).collect();
-        connection.ask(&request("PUT", "/v1/txn", &body.to_string())).await?.succeeded()?;
+        connection
+            .exchange_with_timeout(&request("PUT", "/v1/txn", &body.to_string()))
+            .await?
+            .succeeded()?;
     }
     Ok(())
 }
 
-fn key(folder: &str, number: usize) -> String {
-    format!("{folder}/{number:012}")
+fn key(prefix: &str, number: usize) -> String {
+    format!("{prefix}/{number:012}")
 }

@@ -5,46 +5,46 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
-use super::{Numbers, measured};
-use crate::bed::{Bed, Maker};
+use super::{Measurements, measure_load};
 use crate::catalog::expect_rows;
+use crate::harness::{Harness, Target};
 use crate::limit;
 use crate::load::{Job, Reply, Template, request};
 use crate::server::Server;
 
 const CLIENTS: u64 = 64;
-pub(super) const VALUE: usize = 128;
+pub(super) const VALUE_BYTES: usize = 128;
 /// Number of keys that each client cycles through.
 const KEYS: u64 = 16;
 
 /// Placeholder for the counter in a value.
-const MARK: &str = "############";
+const COUNTER_PLACEHOLDER: &str = "############";
 
-pub(super) async fn run(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
-    let server = bed.start(maker).await?;
+pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measurements, String> {
+    let server = harness.start(target).await?;
     let before = index(&server).await?;
-    let puts: Vec<Put> = (0..CLIENTS).map(|client| Put::new(client, VALUE)).collect();
-    let (mut load, puts, put_cpu) = measured(&server, puts, bed.window).await?;
+    let puts: Vec<Put> = (0..CLIENTS).map(|client| Put::new(client, VALUE_BYTES)).collect();
+    let (mut load, puts, put_cpu) = measure_load(&server, puts, harness.window).await?;
     if !server.is_limit() {
-        check_writes(&server, &puts, before, load.answers).await?;
+        check_writes(&server, &puts, before, load.responses).await?;
     }
-    let mut numbers =
+    let mut results =
         vec![("put_rate", load.rate()), ("put_p99", load.latency(99)), ("put_cpu", put_cpu)];
-    server.rest().await?;
+    server.wait_until_idle().await?;
     let gets = puts.iter().map(|put| Get::new(put, server.is_limit())).collect();
-    let (mut load, _, get_cpu) = measured(&server, gets, bed.window).await?;
-    numbers.extend([
+    let (mut load, _, get_cpu) = measure_load(&server, gets, harness.window).await?;
+    results.extend([
         ("get_rate", load.rate()),
         ("get_p99", load.latency(99)),
         ("get_cpu", get_cpu),
     ]);
-    Ok(numbers)
+    Ok(results)
 }
 
 async fn index(server: &Server) -> Result<u64, String> {
     match server.is_limit() {
         true => Ok(0),
-        false => Ok(server.ask("GET", "/v1/kv/first", "").await?.index),
+        false => Ok(server.request_json("GET", "/v1/kv/first", "").await?.index),
     }
 }
 
@@ -55,16 +55,16 @@ async fn check_writes(
     writes: u64,
 ) -> Result<(), String> {
     let keys: u64 = puts.iter().map(|put| put.written.min(KEYS)).sum();
-    let answer = server.ask("GET", "/v1/kv/bench/?keys", "").await?;
-    expect_rows("the list of keys", &answer.json, keys as usize)?;
-    if answer.index < before + writes {
-        let index = answer.index;
+    let response = server.request_json("GET", "/v1/kv/bench/?keys", "").await?;
+    expect_rows("the list of keys", &response.json, keys as usize)?;
+    if response.index < before + writes {
+        let index = response.index;
         return Err(format!("index {index} after {writes} writes that began at {before}"));
     }
     for put in puts {
         let (path, value) = put.last();
-        let answer = server.ask("GET", &path, "").await?;
-        if answer.json[0]["Value"].as_str() != Some(&STANDARD.encode(value)) {
+        let response = server.request_json("GET", &path, "").await?;
+        if response.json[0]["Value"].as_str() != Some(&STANDARD.encode(value)) {
             return Err(format!("{path} does not hold the last acknowledged value"));
         }
     }
@@ -73,8 +73,8 @@ async fn check_writes(
 
 /// Builds a value of `bytes` bytes that starts with the client number and counter.
 fn value(client: u64, counter: &str, bytes: usize) -> String {
-    let front = format!("{client:04}-{counter}-");
-    format!("{front:x<bytes$}")
+    let prefix = format!("{client:04}-{counter}-");
+    format!("{prefix:x<bytes$}")
 }
 
 fn path(client: u64, key: u64) -> String {
@@ -92,7 +92,7 @@ pub(super) struct Put {
 impl Put {
     /// Creates a client whose values are `bytes` bytes long.
     pub(super) fn new(client: u64, bytes: usize) -> Self {
-        let body = value(client, MARK, bytes);
+        let body = value(client, COUNTER_PLACEHOLDER, bytes);
         let templates =
             (0..KEYS).map(|key| Template::new("PUT", &path(client, key), &body)).collect();
         Self { client, bytes, templates, written: 0 }
@@ -129,10 +129,10 @@ struct Get {
 }
 
 impl Get {
-    fn new(put: &Put, of_limit: bool) -> Self {
+    fn new(put: &Put, is_baseline: bool) -> Self {
         let (path, value) = put.last();
-        match of_limit {
-            true => Self { request: limit::fixed(limit::KEY_BYTES), wanted: Vec::new() },
+        match is_baseline {
+            true => Self { request: limit::fixed_request(limit::KEY_BYTES), wanted: Vec::new() },
             false => Self {
                 request: request("GET", &path, ""),
                 wanted: STANDARD.encode(value).into_bytes(),
@@ -148,8 +148,10 @@ impl Job for Get {
 
     fn check(&mut self, reply: &Reply<'_>) -> Result<(), String> {
         reply.succeeded()?;
-        let wanted = self.wanted.as_slice();
-        if !wanted.is_empty() && !reply.body.windows(wanted.len()).any(|window| window == wanted) {
+        let expected = self.wanted.as_slice();
+        if !expected.is_empty()
+            && !reply.body.windows(expected.len()).any(|window| window == expected)
+        {
             return Err("a read returned the wrong value".to_owned());
         }
         Ok(())

@@ -5,66 +5,69 @@ use std::time::{Duration, Instant};
 
 use tokio::time::sleep;
 
-use super::{Numbers, median};
-use crate::bed::{Bed, Maker};
+use super::{Measurements, median};
+use crate::harness::{Harness, Target};
 use crate::limit;
 use crate::load::{Connection, request};
 
 /// Number of handovers. The median is reported.
-const TURNS: usize = 21;
+const HANDOVERS: usize = 21;
 /// Delay that lets the next holder's query block.
-const BLOCKED: Duration = Duration::from_millis(20);
+const BLOCK_DELAY: Duration = Duration::from_millis(20);
 const KEY: &str = "/v1/kv/bench/lock";
 
-pub(super) async fn run(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
-    if *maker == Maker::Limit {
-        return limit(bed, maker).await;
+pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measurements, String> {
+    if *target == Target::Limit {
+        return limit(harness, target).await;
     }
-    let server = bed.start(maker).await?;
+    let server = harness.start(target).await?;
     let mut ids = Vec::new();
     for _ in 0..2 {
-        let answer = server.ask_until_done("PUT", "/v1/session/create", "").await?;
-        ids.push(answer.json["ID"].as_str().ok_or("a session without an ID")?.to_owned());
+        let response = server.request_with_retry("PUT", "/v1/session/create", "").await?;
+        ids.push(response.json["ID"].as_str().ok_or("a session without an ID")?.to_owned());
     }
     let port = server.ports.http;
     let (mut holder, mut next) = (Connection::open(port).await?, Connection::open(port).await?);
     put(&mut holder, "acquire", &ids[0]).await?;
-    let mut spans = Vec::new();
-    for _ in 0..TURNS {
-        let index = holder.ask(&request("GET", KEY, "")).await?.index.unwrap_or_default();
+    let mut durations = Vec::new();
+    for _ in 0..HANDOVERS {
+        let index =
+            holder.exchange_with_timeout(&request("GET", KEY, "")).await?.index.unwrap_or_default();
         next.send(&request("GET", &format!("{KEY}?index={index}&wait=60s"), "")).await?;
-        sleep(BLOCKED).await;
+        sleep(BLOCK_DELAY).await;
         let start = Instant::now();
         put(&mut holder, "release", &ids[0]).await?;
         next.receive().await?.succeeded()?;
         put(&mut next, "acquire", &ids[1]).await?;
-        spans.push(start.elapsed());
+        durations.push(start.elapsed());
         ids.swap(0, 1);
         std::mem::swap(&mut holder, &mut next);
     }
-    Ok(vec![("hand_over", median(&spans) / 1e3)])
+    Ok(vec![("hand_over", median(&durations) / 1e3)])
 }
 
 /// Baseline: two bare writes, with a reader in between that the first one wakes.
-async fn limit(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
-    let server = bed.start(maker).await?;
+async fn limit(harness: &Harness, target: &Target) -> Result<Measurements, String> {
+    let server = harness.start(target).await?;
     let port = server.ports.http;
     let (mut holder, mut next) = (Connection::open(port).await?, Connection::open(port).await?);
-    let mut spans = Vec::new();
-    for turn in 0..TURNS {
-        next.send(&limit::waiting(limit::KEY_BYTES, turn)).await?;
-        sleep(BLOCKED).await;
+    let mut durations = Vec::new();
+    for turn in 0..HANDOVERS {
+        next.send(&limit::blocking_request(limit::KEY_BYTES, turn)).await?;
+        sleep(BLOCK_DELAY).await;
         let start = Instant::now();
-        holder.ask(&limit::waking_write("release")).await?.succeeded()?;
+        holder.exchange_with_timeout(&limit::waking_write("release")).await?.succeeded()?;
         next.receive().await?.succeeded()?;
-        next.ask(&request("PUT", KEY, "acquire")).await?.succeeded()?;
-        spans.push(start.elapsed());
+        next.exchange_with_timeout(&request("PUT", KEY, "acquire")).await?.succeeded()?;
+        durations.push(start.elapsed());
     }
-    Ok(vec![("hand_over", median(&spans) / 1e3)])
+    Ok(vec![("hand_over", median(&durations) / 1e3)])
 }
 
 async fn put(connection: &mut Connection, verb: &str, id: &str) -> Result<(), String> {
-    let reply = connection.ask(&request("PUT", &format!("{KEY}?{verb}={id}"), "")).await?;
+    let reply = connection
+        .exchange_with_timeout(&request("PUT", &format!("{KEY}?{verb}={id}"), ""))
+        .await?;
     reply.succeeded()?;
     match reply.body.starts_with(b"true") {
         true => Ok(()),

@@ -6,47 +6,47 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use super::{Numbers, milliseconds};
-use crate::bed::{Bed, Maker};
+use super::{Measurements, milliseconds};
 use crate::catalog::{expect_rows, instance, register_all, rows};
+use crate::harness::{Harness, Target};
 use crate::limit;
 use crate::load::{Connection, request};
 use crate::server::Server;
 
 const SERVICES: usize = 200;
-const FEW: usize = 5;
+const SMOKE_TEST_SERVICES: usize = 5;
 const INSTANCES: usize = 20;
 /// Number of changes measured. The median is reported.
 const CHANGES: usize = 21;
-const LOOK: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Delay before each change, which lets the reader's query block.
-const BLOCKED: Duration = Duration::from_millis(20);
+const BLOCK_DELAY: Duration = Duration::from_millis(20);
 
-pub(super) async fn run(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
-    if *maker == Maker::Limit {
-        return limit(bed, maker).await;
+pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measurements, String> {
+    if *target == Target::Limit {
+        return limit(harness, target).await;
     }
-    let services = if bed.is_short() { FEW } else { SERVICES };
-    let exporting = bed.start(maker).await?;
-    let importing = bed.start(maker).await?;
+    let services = if harness.is_smoke_test() { SMOKE_TEST_SERVICES } else { SERVICES };
+    let exporting = harness.start(target).await?;
+    let importing = harness.start(target).await?;
     let names: Vec<String> = (0..services).map(service).collect();
     register_all(&exporting, &names, INSTANCES).await?;
-    exporting.rest().await?;
+    exporting.wait_until_idle().await?;
     let active = establish(&exporting, &importing).await?;
-    exporting.rest().await?;
-    importing.rest().await?;
+    exporting.wait_until_idle().await?;
+    importing.wait_until_idle().await?;
 
     let before = (exporting.cpu()?, importing.cpu()?);
-    let sync = synchronise(&exporting, &importing, services).await?;
+    let sync = measure_sync(&exporting, &importing, services).await?;
     let used =
         exporting.cpu()?.saturating_sub(before.0) + importing.cpu()?.saturating_sub(before.1);
-    let memory = (exporting.megabytes()? + importing.megabytes()?) / 2.0;
+    let memory = (exporting.resident_mb()? + importing.resident_mb()?) / 2.0;
 
-    exporting.rest().await?;
-    importing.rest().await?;
+    exporting.wait_until_idle().await?;
+    importing.wait_until_idle().await?;
     let mut changes = Vec::new();
     for number in 0..CHANGES {
-        changes.push(change(&exporting, &importing, number).await?);
+        changes.push(measure_change(&exporting, &importing, number).await?);
     }
     Ok(vec![
         ("active", milliseconds(active)),
@@ -59,18 +59,18 @@ pub(super) async fn run(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
 
 /// Baseline for one change: a write is relayed from one server to another, where a reader waits.
 /// Each server syncs it to disk first.
-async fn limit(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
-    let exporting = bed.start(maker).await?;
-    let importing = bed.start(maker).await?;
+async fn limit(harness: &Harness, target: &Target) -> Result<Measurements, String> {
+    let exporting = harness.start(target).await?;
+    let importing = harness.start(target).await?;
     let mut changes = Vec::new();
     for number in 0..CHANGES {
         let mut reader = Connection::open(importing.ports.http).await?;
         let mut writer = Connection::open(exporting.ports.http).await?;
-        reader.send(&limit::waiting(limit::HEALTH_BYTES, number)).await?;
-        sleep(BLOCKED).await;
-        let write = limit::relayed(importing.ports.http, &instance(&service(0), 0, "change"));
+        reader.send(&limit::blocking_request(limit::HEALTH_BYTES, number)).await?;
+        sleep(BLOCK_DELAY).await;
+        let write = limit::relayed_write(importing.ports.http, &instance(&service(0), 0, "change"));
         let start = Instant::now();
-        let (written, seen) = tokio::join!(writer.ask(&write), async {
+        let (written, seen) = tokio::join!(writer.exchange_with_timeout(&write), async {
             reader.receive().await?.succeeded().map(|()| Instant::now())
         });
         written?.succeeded()?;
@@ -80,8 +80,8 @@ async fn limit(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
 }
 
 /// Returns the median, in milliseconds.
-fn median(spans: &[Duration]) -> f64 {
-    super::median(spans) / 1e3
+fn median(durations: &[Duration]) -> f64 {
+    super::median(durations) / 1e3
 }
 
 fn service(number: usize) -> String {
@@ -100,15 +100,16 @@ pub(super) async fn establish_as(
     importing: &Server,
 ) -> Result<Duration, String> {
     let body = json!({ "PeerName": name }).to_string();
-    let token = exporting.ask_until_done("POST", "/v1/peering/token", &body).await?.json;
+    let token = exporting.request_with_retry("POST", "/v1/peering/token", &body).await?.json;
     let token = token["PeeringToken"].as_str().ok_or("the response contains no peering token")?;
     let body = json!({ "PeerName": "exporting", "PeeringToken": token }).to_string();
     let start = Instant::now();
-    importing.ask("POST", "/v1/peering/establish", &body).await?;
+    importing.request_json("POST", "/v1/peering/establish", &body).await?;
     for (server, peer) in [(importing, "exporting"), (exporting, name)] {
         let path = format!("/v1/peering/{peer}");
-        while server.ask("GET", &path, "").await?.json["State"].as_str() != Some("ACTIVE") {
-            sleep(LOOK).await;
+        while server.request_json("GET", &path, "").await?.json["State"].as_str() != Some("ACTIVE")
+        {
+            sleep(POLL_INTERVAL).await;
         }
     }
     Ok(start.elapsed())
@@ -128,13 +129,13 @@ pub(super) async fn export_everything_to(
         "Name": "default",
         "Services": [{ "Name": "*", "Consumers": consumers }],
     });
-    exporting.ask("PUT", "/v1/config", &entry.to_string()).await.map(drop)
+    exporting.request_json("PUT", "/v1/config", &entry.to_string()).await.map(drop)
 }
 
 /// Returns the time from the export until the importer serves all instances. This includes the same
 /// reads for every binary: each service once in full, and the next missing one every few
 /// milliseconds.
-async fn synchronise(
+async fn measure_sync(
     exporting: &Server,
     importing: &Server,
     services: usize,
@@ -144,39 +145,44 @@ async fn synchronise(
     export_everything(exporting).await?;
     for number in 0..services {
         let path = format!("/v1/health/service/{}?peer=exporting", service(number));
-        let question = request("GET", &path, "");
+        let query = request("GET", &path, "");
         loop {
-            let (_, found) = read(&mut reader, &question).await?;
+            let (_, found) = read(&mut reader, &query).await?;
             match rows(&found) {
                 INSTANCES => break,
                 // Incomplete responses are cheap, and polling faster gains nothing.
-                _ => sleep(LOOK).await,
+                _ => sleep(POLL_INTERVAL).await,
             }
         }
     }
-    let took = start.elapsed();
+    let elapsed = start.elapsed();
     let path = "/v1/health/service/svc-000?peer=exporting&passing";
-    expect_rows(path, &importing.ask("GET", path, "").await?.json, INSTANCES)?;
-    Ok(took)
+    expect_rows(path, &importing.request_json("GET", path, "").await?.json, INSTANCES)?;
+    Ok(elapsed)
 }
 
 /// Returns the time from a write on the exporter until a blocking query on the importer returns it.
-async fn change(exporting: &Server, importing: &Server, number: usize) -> Result<Duration, String> {
-    let wanted = format!("number {number}");
+async fn measure_change(
+    exporting: &Server,
+    importing: &Server,
+    number: usize,
+) -> Result<Duration, String> {
+    let expected = format!("number {number}");
     let mut reader = Connection::open(importing.ports.http).await?;
     let mut writer = Connection::open(exporting.ports.http).await?;
-    let (index, _) = read(&mut reader, &blocked(0)).await?;
-    reader.send(&blocked(index)).await?;
-    sleep(BLOCKED).await;
-    let body = instance(&service(0), 0, &wanted);
+    let (index, _) = read(&mut reader, &blocking_request(0)).await?;
+    reader.send(&blocking_request(index)).await?;
+    sleep(BLOCK_DELAY).await;
+    let body = instance(&service(0), 0, &expected);
     let start = Instant::now();
     let write = request("PUT", "/v1/catalog/register", &body);
-    let (written, seen) = tokio::join!(writer.ask(&write), wait_for(&mut reader, index, &wanted));
+    let (written, seen) =
+        tokio::join!(writer.exchange_with_timeout(&write), wait_for(&mut reader, index, &expected));
     written?.succeeded()?;
     Ok(seen? - start)
 }
 
-fn blocked(index: u64) -> Vec<u8> {
+fn blocking_request(index: u64) -> Vec<u8> {
     let path = format!("/v1/health/service/svc-000?peer=exporting&index={index}&wait=30s");
     request("GET", &path, "")
 }
@@ -185,28 +191,30 @@ fn blocked(index: u64) -> Vec<u8> {
 async fn wait_for(
     reader: &mut Connection,
     mut index: u64,
-    wanted: &str,
+    expected: &str,
 ) -> Result<Instant, String> {
     loop {
         let reply = reader.receive().await?;
         reply.succeeded()?;
-        let (now, later) = (Instant::now(), reply.index.unwrap_or(0));
+        let (now, new_index) = (Instant::now(), reply.index.unwrap_or(0));
         let json: Value = serde_json::from_slice(reply.body).map_err(|e| e.to_string())?;
         expect_rows("the blocking query's response", &json, INSTANCES)?;
-        let changed = |row: &Value| row["Service"]["Meta"]["change"].as_str() == Some(wanted);
+        let changed = |row: &Value| row["Service"]["Meta"]["change"].as_str() == Some(expected);
         if json.as_array().is_some_and(|rows| rows.iter().any(changed)) {
-            return match later > index {
+            return match new_index > index {
                 true => Ok(now),
-                false => Err(format!("the change has index {later}, which is not above {index}")),
+                false => {
+                    Err(format!("the change has index {new_index}, which is not above {index}"))
+                }
             };
         }
-        index = later;
-        reader.send(&blocked(index)).await?;
+        index = new_index;
+        reader.send(&blocking_request(index)).await?;
     }
 }
 
-async fn read(reader: &mut Connection, question: &[u8]) -> Result<(u64, Value), String> {
-    let reply = reader.ask(question).await?;
+async fn read(reader: &mut Connection, query: &[u8]) -> Result<(u64, Value), String> {
+    let reply = reader.exchange_with_timeout(query).await?;
     reply.succeeded()?;
     let json = serde_json::from_slice(reply.body).map_err(|e| e.to_string())?;
     Ok((reply.index.unwrap_or(0), json))

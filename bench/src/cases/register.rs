@@ -3,23 +3,23 @@
 
 use serde_json::json;
 
-use super::{Numbers, measured};
-use crate::bed::{Bed, Maker};
+use super::{Measurements, measure_load};
 use crate::catalog::expect_rows;
+use crate::harness::{Harness, Target};
 use crate::load::{Job, Reply, Template};
 
 const CLIENTS: u64 = 64;
-const MARK: &str = "############";
+const COUNTER_PLACEHOLDER: &str = "############";
 
-pub(super) async fn run(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
-    let server = bed.start(maker).await?;
+pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measurements, String> {
+    let server = harness.start(target).await?;
     let clients: Vec<Registrar> = (0..CLIENTS).map(Registrar::new).collect();
-    let (mut load, clients, cpu) = measured(&server, clients, bed.window).await?;
+    let (mut load, clients, cpu) = measure_load(&server, clients, harness.window).await?;
     if !server.is_limit() {
         for client in &clients {
             let path = format!("/v1/catalog/service/{}", client.service);
-            let answer = server.ask("GET", &path, "").await?;
-            expect_rows(&path, &answer.json, client.registered as usize)?;
+            let response = server.request_json("GET", &path, "").await?;
+            expect_rows(&path, &response.json, client.registered as usize)?;
         }
     }
     Ok(vec![("rate", load.rate()), ("p99", load.latency(99)), ("cpu", cpu)])
@@ -34,7 +34,7 @@ struct Registrar {
 impl Registrar {
     fn new(client: u64) -> Self {
         let service = format!("web-{client:02}");
-        let id = format!("{service}-{MARK}");
+        let id = format!("{service}-{COUNTER_PLACEHOLDER}");
         let body = json!({
             "Node": format!("node-{client:02}"),
             "Address": format!("10.0.0.{client}"),

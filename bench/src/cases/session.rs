@@ -1,26 +1,26 @@
 //! 64 clients alternately create and destroy a session. Afterwards exactly the undestroyed sessions
 //! must exist.
 
-use super::{Numbers, measured};
-use crate::bed::{Bed, Maker};
+use super::{Measurements, measure_load};
 use crate::catalog::expect_rows;
+use crate::harness::{Harness, Target};
 use crate::load::{Job, Reply, request};
 
 const CLIENTS: usize = 64;
-const WANTED: &str = r#"{"Name":"bench","TTL":"60s"}"#;
+const SESSION_BODY: &str = r#"{"Name":"bench","TTL":"60s"}"#;
 
-pub(super) async fn run(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
-    let server = bed.start(maker).await?;
+pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measurements, String> {
+    let server = harness.start(target).await?;
     if !server.is_limit() {
         // Sessions require the node's health check, so retry until it is registered.
-        server.ask_until_done("PUT", "/v1/session/create", WANTED).await?;
+        server.request_with_retry("PUT", "/v1/session/create", SESSION_BODY).await?;
     }
     let clients: Vec<Client> = (0..CLIENTS).map(|_| Client::new()).collect();
-    let (mut load, clients, cpu) = measured(&server, clients, bed.window).await?;
+    let (mut load, clients, cpu) = measure_load(&server, clients, harness.window).await?;
     if !server.is_limit() {
         let open = clients.iter().filter(|client| client.id.is_some()).count();
-        let answer = server.ask("GET", "/v1/session/list", "").await?;
-        expect_rows("the list of sessions", &answer.json, open + 1)?;
+        let response = server.request_json("GET", "/v1/session/list", "").await?;
+        expect_rows("the list of sessions", &response.json, open + 1)?;
     }
     Ok(vec![("rate", load.rate()), ("p99", load.latency(99)), ("cpu", cpu)])
 }
@@ -33,7 +33,7 @@ struct Client {
 
 impl Client {
     fn new() -> Self {
-        Self { request: request("PUT", "/v1/session/create", WANTED), id: None }
+        Self { request: request("PUT", "/v1/session/create", SESSION_BODY), id: None }
     }
 }
 

@@ -5,60 +5,64 @@
 use std::collections::BTreeSet;
 
 use super::kv::Put;
-use super::{Numbers, measured, milliseconds};
-use crate::bed::{Bed, Maker};
+use super::{Measurements, measure_load, milliseconds};
 use crate::catalog::{put_keys, register_all};
+use crate::harness::{Harness, Target};
 use crate::server::Server;
 
 const CLIENTS: u64 = 8;
-const LONG: usize = 4096;
+const LOAD_VALUE_BYTES: usize = 4096;
 /// Number of preloaded keys per unit of `--size`.
 const KEYS: usize = 20_000;
-const FEW: usize = 100;
-const VALUE: usize = 1024;
+const SMOKE_TEST_COUNT: usize = 100;
+const PRELOAD_VALUE_BYTES: usize = 1024;
 /// Number of services per unit of `--size`.
 const SERVICES: usize = 100;
 const INSTANCES: usize = 20;
 /// Settings for frequent snapshots. By default, Consul checks only every 30 s.
-const OFTEN: &str = "raft_snapshot_interval = \"1s\"\nraft_snapshot_threshold = 4096";
+const FREQUENT_SNAPSHOTS: &str = "raft_snapshot_interval = \"1s\"\nraft_snapshot_threshold = 4096";
 /// Number of snapshots to wait for. The log is compacted from the second one on.
 const SNAPSHOTS: usize = 4;
 
-pub(super) async fn run(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
-    let (instances, keys) = match bed.is_short() {
-        true => (FEW, FEW),
-        false => (SERVICES * INSTANCES * bed.size(), KEYS * bed.size()),
+pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measurements, String> {
+    let (instances, keys) = match harness.is_smoke_test() {
+        true => (SMOKE_TEST_COUNT, SMOKE_TEST_COUNT),
+        false => (SERVICES * INSTANCES * harness.size(), KEYS * harness.size()),
     };
     let services: Vec<String> =
         (0..instances / INSTANCES).map(|number| format!("web-{number}")).collect();
     // Kept to the end: removing its files would stall the disk for the next server.
-    let of_instances = bed.start_empty(maker, OFTEN).await?;
-    let instances = register_all(&of_instances, &services, INSTANCES).await?;
-    let server = bed.start_empty(maker, OFTEN).await?;
-    let keys = put_keys(&server, "other/", keys, &"x".repeat(VALUE)).await?;
-    server.rest().await?;
+    let catalog_server = harness.start_empty(target, FREQUENT_SNAPSHOTS).await?;
+    let instances = register_all(&catalog_server, &services, INSTANCES).await?;
+    let server = harness.start_empty(target, FREQUENT_SNAPSHOTS).await?;
+    let keys = put_keys(&server, "other/", keys, &"x".repeat(PRELOAD_VALUE_BYTES)).await?;
+    server.wait_until_idle().await?;
     Ok(vec![
         ("instances", milliseconds(instances)),
         ("keys", milliseconds(keys)),
-        ("longest", write_through_snapshots(bed, &server).await?),
+        ("longest", write_through_snapshots(harness, &server).await?),
     ])
 }
 
 /// Writes until enough snapshots were taken and returns the maximum latency, in milliseconds.
-async fn write_through_snapshots(bed: &Bed, server: &Server) -> Result<f64, String> {
+async fn write_through_snapshots(harness: &Harness, server: &Server) -> Result<f64, String> {
     let before = server.snapshots();
     let mut taken = BTreeSet::new();
-    let mut puts: Vec<Put> = (0..CLIENTS).map(|client| Put::new(client, LONG)).collect();
-    let mut longest: f64 = 0.0;
+    let mut puts: Vec<Put> =
+        (0..CLIENTS).map(|client| Put::new(client, LOAD_VALUE_BYTES)).collect();
+    let mut max_latency: f64 = 0.0;
     for round in 1.. {
-        let (mut load, again, _) = measured(server, puts, bed.window).await?;
-        puts = again;
-        longest = longest.max(load.latency(100));
+        let (mut load, returned, _) = measure_load(server, puts, harness.window).await?;
+        puts = returned;
+        max_latency = max_latency.max(load.latency(100));
         taken.extend(server.snapshots().difference(&before).cloned());
         // The baseline takes no snapshots, so it writes for a comparable time.
-        if bed.is_short() || taken.len() >= SNAPSHOTS || server.is_limit() && round == SNAPSHOTS {
+        if harness.is_smoke_test()
+            || taken.len() >= SNAPSHOTS
+            || server.is_limit() && round == SNAPSHOTS
+        {
             break;
         }
     }
-    Ok(longest)
+    Ok(max_latency)
 }

@@ -4,9 +4,9 @@
 use serde_json::json;
 
 use super::health::{INSTANCES, SERVICE};
-use super::{Numbers, measured};
-use crate::bed::{Bed, Maker};
-use crate::catalog::{TOGETHER, expect_rows, register};
+use super::{Measurements, measure_load};
+use crate::catalog::{CONCURRENCY, expect_rows, register};
+use crate::harness::{Harness, Target};
 use crate::load::{Connection, Job, Reply, request};
 use crate::server::Server;
 
@@ -14,7 +14,7 @@ const CLIENTS: usize = 64;
 const POLICIES: usize = 2_000;
 const TOKENS: usize = 10_000;
 /// Number of policies and of tokens in a smoke test.
-const FEW: usize = 100;
+const SMOKE_TEST_COUNT: usize = 100;
 const PATH: &str = "/v1/health/service/web?passing";
 /// ACL settings. The default token is the management token, so that the harness can prepare the
 /// server.
@@ -24,46 +24,48 @@ const SETTINGS: &str = r#"acl {
   tokens { initial_management = "0b6ad1ac-5a39-4b1c-9a38-5a1b4f0cf3a1", default = "0b6ad1ac-5a39-4b1c-9a38-5a1b4f0cf3a1" }
 }"#;
 
-pub(super) async fn run(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
-    if *maker == Maker::Limit {
+pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measurements, String> {
+    if *target == Target::Limit {
         return Ok(Vec::new());
     }
-    let open = bed.start_empty(maker, "").await?;
-    register(&open, SERVICE, INSTANCES).await?;
-    let without = read(bed, &open, vec![question(None)]).await?;
-    drop(open);
-    let server = bed.start_empty(maker, SETTINGS).await?;
+    let no_acls = harness.start_empty(target, "").await?;
+    register(&no_acls, SERVICE, INSTANCES).await?;
+    let without_acls = read(harness, &no_acls, vec![health_request(None)]).await?;
+    drop(no_acls);
+    let server = harness.start_empty(target, SETTINGS).await?;
     register(&server, SERVICE, INSTANCES).await?;
-    let few = if bed.is_short() { FEW } else { usize::MAX };
-    put_policies(&server, POLICIES.min(few)).await?;
-    let questions = (0..TOKENS.min(few)).map(|number| question(Some(&secret(number)))).collect();
-    put_tokens(&server, TOKENS.min(few), POLICIES.min(few)).await?;
-    let with = read(bed, &server, questions).await?;
-    Ok(vec![("cpu", with), ("share", with / without)])
+    let cap = if harness.is_smoke_test() { SMOKE_TEST_COUNT } else { usize::MAX };
+    put_policies(&server, POLICIES.min(cap)).await?;
+    let queries =
+        (0..TOKENS.min(cap)).map(|number| health_request(Some(&secret(number)))).collect();
+    put_tokens(&server, TOKENS.min(cap), POLICIES.min(cap)).await?;
+    let with_acls = read(harness, &server, queries).await?;
+    Ok(vec![("cpu", with_acls), ("share", with_acls / without_acls)])
 }
 
 /// Returns the CPU time per response, after warming up with each request once.
-async fn read(bed: &Bed, server: &Server, questions: Vec<Vec<u8>>) -> Result<f64, String> {
+async fn read(harness: &Harness, server: &Server, queries: Vec<Vec<u8>>) -> Result<f64, String> {
     let mut connection = Connection::open(server.ports.http).await?;
     let mut length = 0;
-    for question in &questions {
-        let reply = connection.ask(question).await?;
+    for health_request in &queries {
+        let reply = connection.exchange_with_timeout(health_request).await?;
         reply.succeeded()?;
         length = reply.body.len();
     }
-    let answer = server.ask("GET", PATH, "").await?;
-    expect_rows(PATH, &answer.json, INSTANCES)?;
-    if answer.length != length {
-        return Err(format!("a token sees {length} bytes instead of {}", answer.length));
+    let response = server.request_json("GET", PATH, "").await?;
+    expect_rows(PATH, &response.json, INSTANCES)?;
+    if response.length != length {
+        return Err(format!("a token sees {length} bytes instead of {}", response.length));
     }
-    server.rest().await?;
-    let own = |client| questions.iter().skip(client % questions.len()).step_by(CLIENTS).cloned();
-    let readers = (0..CLIENTS).map(|client| Reader::new(own(client).collect(), length));
-    let (_, _, cpu) = measured(server, readers.collect(), bed.window).await?;
+    server.wait_until_idle().await?;
+    let client_queries =
+        |client| queries.iter().skip(client % queries.len()).step_by(CLIENTS).cloned();
+    let readers = (0..CLIENTS).map(|client| Reader::new(client_queries(client).collect(), length));
+    let (_, _, cpu) = measure_load(server, readers.collect(), harness.window).await?;
     Ok(cpu)
 }
 
-fn question(token: Option<&str>) -> Vec<u8> {
+fn health_request(token: Option<&str>) -> Vec<u8> {
     let token = token.map(|token| format!("X-Consul-Token: {token}\r\n")).unwrap_or_default();
     format!("GET {PATH} HTTP/1.1\r\nHost: 127.0.0.1\r\n{token}\r\n").into_bytes()
 }
@@ -75,10 +77,11 @@ fn secret(number: usize) -> String {
 async fn put_policies(server: &Server, count: usize) -> Result<(), String> {
     let reader = r#"service_prefix "" { policy = "read" } node_prefix "" { policy = "read" }"#;
     let reader = json!({ "Name": "reader", "Rules": reader }).to_string();
-    server.ask_until_done("PUT", "/v1/acl/policy", &reader).await?;
+    server.request_with_retry("PUT", "/v1/acl/policy", &reader).await?;
     put(server, "/v1/acl/policy", count, |number| {
-        let rules = ["service", "key", "session"]
-            .map(|what| format!(r#"{what}_prefix "team-{number}-" {{ policy = "write" }}"#));
+        let rules = ["service", "key", "session"].map(|resource| {
+            format!(r#"{resource}_prefix "team-{number}-" {{ policy = "write" }}"#)
+        });
         json!({ "Name": policy(number), "Rules": rules.join("\n") }).to_string()
     })
     .await
@@ -109,15 +112,16 @@ async fn put(
         let body = &body;
         async move {
             let mut connection = Connection::open(server.ports.http).await?;
-            for number in (client..count).step_by(TOGETHER) {
-                let reply = connection.ask(&request("PUT", path, &body(number))).await?;
-                reply.succeeded().map_err(|why| format!("PUT {path} {why}"))?;
+            for number in (client..count).step_by(CONCURRENCY) {
+                let reply =
+                    connection.exchange_with_timeout(&request("PUT", path, &body(number))).await?;
+                reply.succeeded().map_err(|error| format!("PUT {path} {error}"))?;
             }
             Ok::<_, String>(())
         }
     };
-    let done = futures_util::future::join_all((0..TOGETHER).map(change)).await;
-    done.into_iter().collect()
+    let outcomes = futures_util::future::join_all((0..CONCURRENCY).map(change)).await;
+    outcomes.into_iter().collect()
 }
 
 struct Reader {
@@ -127,8 +131,8 @@ struct Reader {
 }
 
 impl Reader {
-    const fn new(questions: Vec<Vec<u8>>, length: usize) -> Self {
-        Self { questions, next: 0, length }
+    const fn new(queries: Vec<Vec<u8>>, length: usize) -> Self {
+        Self { questions: queries, next: 0, length }
     }
 }
 

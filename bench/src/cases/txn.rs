@@ -4,23 +4,23 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
-use super::{Numbers, measured};
-use crate::bed::{Bed, Maker};
+use super::{Measurements, measure_load};
 use crate::catalog::expect_rows;
+use crate::harness::{Harness, Target};
 use crate::load::{Job, Reply, Template};
 
 const CLIENTS: usize = 16;
 const OPERATIONS: usize = 64;
 /// Placeholder for the counter in each key's flags, so that every write is a change.
-const MARK: &str = "############";
+const COUNTER_PLACEHOLDER: &str = "############";
 
-pub(super) async fn run(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
-    let server = bed.start(maker).await?;
+pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measurements, String> {
+    let server = harness.start(target).await?;
     let clients: Vec<Writer> = (0..CLIENTS).map(Writer::new).collect();
-    let (mut load, _, cpu) = measured(&server, clients, bed.window).await?;
+    let (mut load, _, cpu) = measure_load(&server, clients, harness.window).await?;
     if !server.is_limit() {
-        let answer = server.ask("GET", "/v1/kv/bench/?keys", "").await?;
-        expect_rows("the list of keys", &answer.json, CLIENTS * OPERATIONS)?;
+        let response = server.request_json("GET", "/v1/kv/bench/?keys", "").await?;
+        expect_rows("the list of keys", &response.json, CLIENTS * OPERATIONS)?;
     }
     Ok(vec![("rate", load.rate()), ("p99", load.latency(99)), ("cpu", cpu)])
 }
@@ -39,7 +39,7 @@ impl Writer {
         };
         let body = Value::from((0..OPERATIONS).map(operation).collect::<Vec<_>>()).to_string();
         // A JSON number cannot have a leading zero.
-        let body = body.replace("\"Flags\":0", &format!("\"Flags\":1{MARK}"));
+        let body = body.replace("\"Flags\":0", &format!("\"Flags\":1{COUNTER_PLACEHOLDER}"));
         Self { template: Template::new("PUT", "/v1/txn", &body), written: 0 }
     }
 }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use tokio::sync::oneshot;
 
 /// Queue capacity, in writes. It exceeds the number of clients, so the queue never fills.
-const QUEUE: usize = 4096;
+const QUEUE_CAPACITY: usize = 4096;
 
 struct Job {
     bytes: Bytes,
@@ -24,21 +24,21 @@ impl Log {
     /// Creates the file and starts the commit thread, which exits when the handle is dropped.
     pub(super) fn open(path: &Path) -> io::Result<Self> {
         let file = File::create(path)?;
-        let (sender, receiver) = sync_channel(QUEUE);
+        let (sender, receiver) = sync_channel(QUEUE_CAPACITY);
         std::thread::Builder::new()
             .name("commit".to_owned())
-            .spawn(move || write_all(file, &receiver))?;
+            .spawn(move || commit_loop(file, &receiver))?;
         Ok(Self(sender))
     }
 
     /// Appends `bytes` and returns `true` once they are on disk.
     pub(super) async fn append(&self, bytes: Bytes) -> bool {
-        let (done, answer) = oneshot::channel();
-        self.0.try_send(Job { bytes, done }).is_ok() && answer.await.unwrap_or(false)
+        let (done, result) = oneshot::channel();
+        self.0.try_send(Job { bytes, done }).is_ok() && result.await.unwrap_or(false)
     }
 }
 
-fn write_all(mut file: File, queue: &Receiver<Job>) {
+fn commit_loop(mut file: File, queue: &Receiver<Job>) {
     let (mut bytes, mut waiting) = (Vec::new(), Vec::new());
     while let Ok(first) = queue.recv() {
         for job in std::iter::once(first).chain(queue.try_iter()) {

@@ -15,39 +15,39 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 
 use super::commit::Log;
-use super::relay::{LANDING, Relay};
+use super::relay::{RELAY_PATH, Relay};
 
-const LARGEST: usize = 1 << 20;
-static FILL: [u8; LARGEST] = [b'x'; LARGEST];
+const MAX_RESPONSE_BYTES: usize = 1 << 20;
+static FILL: [u8; MAX_RESPONSE_BYTES] = [b'x'; MAX_RESPONSE_BYTES];
 
 /// Serves connections until `accept` fails.
 pub(super) async fn accept(listener: TcpListener, log: Arc<Log>) -> io::Result<()> {
     // Wake-up counter. A blocked request completes when it increases.
-    let wakings = Arc::new(watch::Sender::new(0_usize));
+    let wakeups = Arc::new(watch::Sender::new(0_usize));
     let relay = Relay::default();
     loop {
         let (stream, _) = listener.accept().await?;
         stream.set_nodelay(true)?;
-        let (log, wakings, relay) = (Arc::clone(&log), Arc::clone(&wakings), relay.clone());
+        let (log, wakeups, relay) = (Arc::clone(&log), Arc::clone(&wakeups), relay.clone());
         let service = service_fn(move |request| {
-            let (log, wakings, relay) = (Arc::clone(&log), Arc::clone(&wakings), relay.clone());
-            async move { Ok::<_, Infallible>(answer(request, &log, &wakings, &relay).await) }
+            let (log, wakeups, relay) = (Arc::clone(&log), Arc::clone(&wakeups), relay.clone());
+            async move { Ok::<_, Infallible>(handle(request, &log, &wakeups, &relay).await) }
         });
         // Connections are detached, since the process is ended by a signal.
         tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(stream), service));
     }
 }
 
-async fn answer(
+async fn handle(
     request: Request<Incoming>,
     log: &Log,
-    wakings: &watch::Sender<usize>,
+    wakeups: &watch::Sender<usize>,
     relay: &Relay,
 ) -> Response<Full<Bytes>> {
     let path = request.uri().path().to_owned();
     if request.method() == Method::PUT {
         if path == "/waking" {
-            wakings.send_modify(|count| *count += 1);
+            wakeups.send_modify(|count| *count += 1);
             return respond(Bytes::from_static(b"true"));
         }
         let body = request.into_body().collect().await.map(|body| body.to_bytes());
@@ -55,11 +55,11 @@ async fn answer(
         if !log.append(bytes).await {
             return failed();
         }
-        if path == LANDING {
-            wakings.send_modify(|count| *count += 1);
+        if path == RELAY_PATH {
+            wakeups.send_modify(|count| *count += 1);
         } else if let Some(port) = path.strip_prefix("/relayed/") {
             let Ok(port) = port.parse() else { return failed() };
-            relay.pass_on(port);
+            relay.forward(port);
         }
         return respond(Bytes::from_static(b"true"));
     }
@@ -69,7 +69,7 @@ async fn answer(
     };
     if let Some(seen) = parts.next().flatten() {
         // The sender outlives every request.
-        let _ = wakings.subscribe().wait_for(|count| *count > seen).await;
+        let _ = wakeups.subscribe().wait_for(|count| *count > seen).await;
     }
     respond(Bytes::from_static(body))
 }

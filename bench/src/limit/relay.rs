@@ -7,7 +7,7 @@ use tokio::sync::Mutex;
 use crate::load::{Connection, request};
 
 /// Path that receives relayed writes.
-pub(super) const LANDING: &str = "/landing";
+pub(super) const RELAY_PATH: &str = "/landing";
 
 /// Approximate size of a peer stream message with 20 instances, in bytes.
 const MESSAGE_BYTES: usize = 4_500;
@@ -19,18 +19,18 @@ pub(super) struct Relay(Arc<Mutex<Option<Connection>>>);
 impl Relay {
     /// Sends a message to the baseline server on `port` in the background. If that fails, its
     /// reader never wakes and the case fails.
-    pub(super) fn pass_on(&self, port: u16) {
+    pub(super) fn forward(&self, port: u16) {
         let relay = self.clone();
         tokio::spawn(async move {
-            let mut kept = relay.0.lock().await;
-            if kept.is_none() {
-                *kept = Connection::open(port).await.ok();
+            let mut cached = relay.0.lock().await;
+            if cached.is_none() {
+                *cached = Connection::open(port).await.ok();
             }
-            let message = request("PUT", LANDING, &"x".repeat(MESSAGE_BYTES));
-            if let Some(connection) = kept.as_mut()
-                && connection.ask(&message).await.is_err()
+            let message = request("PUT", RELAY_PATH, &"x".repeat(MESSAGE_BYTES));
+            if let Some(connection) = cached.as_mut()
+                && connection.exchange_with_timeout(&message).await.is_err()
             {
-                *kept = None;
+                *cached = None;
             }
         });
     }

@@ -2,11 +2,11 @@
 
 use std::net::Ipv4Addr;
 
-use product_tests::poll::PATIENCE;
+use product_tests::poll::WAIT_TIMEOUT;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use super::reply::{Head, Length, Reply, dechunk};
+use super::reply::{BodyLength, Head, Reply, dechunk};
 
 /// Terminator of a chunked body.
 const LAST_CHUNK: &[u8] = b"0\r\n\r\n";
@@ -16,7 +16,7 @@ const LAST_CHUNK: &[u8] = b"0\r\n\r\n";
 pub struct Connection {
     stream: TcpStream,
     bytes: Vec<u8>,
-    joined: Vec<u8>,
+    dechunked: Vec<u8>,
 }
 
 impl Connection {
@@ -24,7 +24,7 @@ impl Connection {
         let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await;
         let stream = stream.map_err(|e| format!("cannot connect to port {port}: {e}"))?;
         stream.set_nodelay(true).map_err(|e| format!("port {port}: {e}"))?;
-        Ok(Self { stream, bytes: Vec::new(), joined: Vec::new() })
+        Ok(Self { stream, bytes: Vec::new(), dechunked: Vec::new() })
     }
 
     /// Sends a request and reads the response. Fails if the response is incomplete.
@@ -47,18 +47,22 @@ impl Connection {
                 return Err("the server closed the connection before responding".to_owned());
             }
             if head.is_none() {
-                head = Head::read(&self.bytes)?;
+                head = Head::parse(&self.bytes)?;
             }
-            let Some(Head { status, index, length, end }) = head else { continue };
+            let Some(Head { status, index, length, body_start }) = head else { continue };
             match length {
-                Length::Known(length) if self.bytes.len() >= end + length => {
-                    return Ok(Reply { status, index, body: &self.bytes[end..end + length] });
+                BodyLength::Known(length) if self.bytes.len() >= body_start + length => {
+                    return Ok(Reply {
+                        status,
+                        index,
+                        body: &self.bytes[body_start..body_start + length],
+                    });
                 }
-                Length::Chunked
+                BodyLength::Chunked
                     if self.bytes.ends_with(LAST_CHUNK)
-                        && dechunk(&self.bytes[end..], &mut self.joined).is_some() =>
+                        && dechunk(&self.bytes[body_start..], &mut self.dechunked).is_some() =>
                 {
-                    return Ok(Reply { status, index, body: &self.joined });
+                    return Ok(Reply { status, index, body: &self.dechunked });
                 }
                 _ => {}
             }
@@ -66,8 +70,8 @@ impl Connection {
     }
 
     /// Like [`Self::exchange`], with a timeout.
-    pub async fn ask(&mut self, request: &[u8]) -> Result<Reply<'_>, String> {
-        let answer = tokio::time::timeout(PATIENCE, self.exchange(request)).await;
-        answer.map_err(|_| format!("no response within {PATIENCE:?}"))?
+    pub async fn exchange_with_timeout(&mut self, request: &[u8]) -> Result<Reply<'_>, String> {
+        let response = tokio::time::timeout(WAIT_TIMEOUT, self.exchange(request)).await;
+        response.map_err(|_| format!("no response within {WAIT_TIMEOUT:?}"))?
     }
 }

@@ -23,7 +23,7 @@ impl Reply<'_> {
 
 /// Framing of a response body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Length {
+pub(super) enum BodyLength {
     Known(usize),
     Chunked,
 }
@@ -33,14 +33,14 @@ pub(super) enum Length {
 pub(super) struct Head {
     pub(super) status: u16,
     pub(super) index: Option<u64>,
-    pub(super) length: Length,
+    pub(super) length: BodyLength,
     /// Offset of the body in the buffer.
-    pub(super) end: usize,
+    pub(super) body_start: usize,
 }
 
 impl Head {
     /// Parses a response head. Returns `None` if it is incomplete and an error if it is malformed.
-    pub(super) fn read(bytes: &[u8]) -> Result<Option<Self>, String> {
+    pub(super) fn parse(bytes: &[u8]) -> Result<Option<Self>, String> {
         let Some(end) = bytes.windows(4).position(|window| window == b"\r\n\r\n") else {
             return Ok(None);
         };
@@ -50,14 +50,15 @@ impl Head {
         let status = lines.next().unwrap_or_default();
         let status = status.strip_prefix("HTTP/1.1 ").and_then(|rest| rest.get(..3)?.parse().ok());
         let status = status.ok_or("the response is not HTTP/1.1")?;
-        let mut head = Self { status, index: None, length: Length::Known(0), end: end + 4 };
+        let mut head =
+            Self { status, index: None, length: BodyLength::Known(0), body_start: end + 4 };
         for (name, value) in lines.filter_map(|line| line.split_once(':')) {
             let value = value.trim();
             if name.eq_ignore_ascii_case("content-length") {
                 let length = value.parse().map_err(|_| format!("content-length: {value}"))?;
-                head.length = Length::Known(length);
+                head.length = BodyLength::Known(length);
             } else if name.eq_ignore_ascii_case("transfer-encoding") {
-                head.length = Length::Chunked;
+                head.length = BodyLength::Chunked;
             } else if name.eq_ignore_ascii_case("x-consul-index") {
                 head.index = value.parse().ok();
             }
@@ -90,13 +91,14 @@ mod tests {
     #[test]
     fn parses_headers_case_insensitively() {
         let bytes = b"HTTP/1.1 200 OK\r\ncontent-LENGTH: 12\r\nX-Consul-Index: 7\r\n\r\nabc";
-        let head = Head { status: 200, index: Some(7), length: Length::Known(12), end: 58 };
-        assert_eq!(Head::read(bytes), Ok(Some(head)));
-        assert_eq!(Head::read(&bytes[..40]), Ok(None));
-        assert!(Head::read(b"SSH-2.0\r\n\r\n").is_err());
-        assert!(Head::read(b"HTTP/1.1 200 OK\r\nContent-Length: x\r\n\r\n").is_err());
-        let chunked = Head::read(b"HTTP/1.1 500 No\r\nTransfer-Encoding: chunked\r\n\r\n");
-        assert!(matches!(chunked, Ok(Some(head)) if head.length == Length::Chunked));
+        let head =
+            Head { status: 200, index: Some(7), length: BodyLength::Known(12), body_start: 58 };
+        assert_eq!(Head::parse(bytes), Ok(Some(head)));
+        assert_eq!(Head::parse(&bytes[..40]), Ok(None));
+        assert!(Head::parse(b"SSH-2.0\r\n\r\n").is_err());
+        assert!(Head::parse(b"HTTP/1.1 200 OK\r\nContent-Length: x\r\n\r\n").is_err());
+        let chunked = Head::parse(b"HTTP/1.1 500 No\r\nTransfer-Encoding: chunked\r\n\r\n");
+        assert!(matches!(chunked, Ok(Some(head)) if head.length == BodyLength::Chunked));
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Pre-serialized requests with a counter that is overwritten in place.
 
 /// Placeholder for the counter in paths and bodies.
-const MARK: &[u8] = b"############";
+const COUNTER_PLACEHOLDER: &[u8] = b"############";
 
 /// Serializes a request. HTTP/1.1 keeps the connection alive by default.
 pub fn request(method: &str, path: &str, body: &str) -> Vec<u8> {
@@ -11,7 +11,7 @@ pub fn request(method: &str, path: &str, body: &str) -> Vec<u8> {
 }
 
 /// Serializes a GET request as Consul's Go client sends it, accepting gzip.
-pub fn request_of_go(path: &str) -> Vec<u8> {
+pub fn go_client_request(path: &str) -> Vec<u8> {
     format!(
         "GET {path} HTTP/1.1\r\nHost: 127.0.0.1\r\nUser-Agent: Go-http-client/1.1\r\nAccept-Encoding: gzip\r\n\r\n"
     )
@@ -22,7 +22,7 @@ pub fn request_of_go(path: &str) -> Vec<u8> {
 #[derive(Debug, Clone)]
 pub struct Template {
     bytes: Vec<u8>,
-    places: Vec<usize>,
+    offsets: Vec<usize>,
 }
 
 impl Template {
@@ -30,17 +30,20 @@ impl Template {
     /// twelve-digit counter.
     pub fn new(method: &str, path: &str, body: &str) -> Self {
         let bytes = request(method, path, body);
-        let marks = bytes.windows(MARK.len()).enumerate();
-        let places = marks.filter(|(_, window)| *window == MARK).map(|(at, _)| at).collect();
-        Self { bytes, places }
+        let marks = bytes.windows(COUNTER_PLACEHOLDER.len()).enumerate();
+        let offsets = marks
+            .filter(|(_, window)| *window == COUNTER_PLACEHOLDER)
+            .map(|(index, _)| index)
+            .collect();
+        Self { bytes, offsets }
     }
 
     /// Writes `counter` into the placeholders and returns the request.
     pub fn fill(&mut self, counter: u64) -> &[u8] {
-        for place in &self.places {
+        for offset in &self.offsets {
             let mut rest = counter;
-            for at in (*place..place + MARK.len()).rev() {
-                self.bytes[at] = b'0' + (rest % 10) as u8;
+            for index in (*offset..offset + COUNTER_PLACEHOLDER.len()).rev() {
+                self.bytes[index] = b'0' + (rest % 10) as u8;
                 rest /= 10;
             }
         }

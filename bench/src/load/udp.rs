@@ -3,24 +3,24 @@
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
-use product_tests::poll::PATIENCE;
+use product_tests::poll::WAIT_TIMEOUT;
 use tokio::net::UdpSocket;
 use tokio::task::JoinSet;
 
-use super::Load;
-use super::question::Question;
+use super::LoadStats;
+use super::dns_query::DnsQuery;
 
-const LARGEST: usize = 4096;
+const MAX_DATAGRAM_BYTES: usize = 4096;
 
 /// Sends queries from `clients` sockets for `window`. With `echo`, each response must equal its
 /// query.
-pub async fn ask_repeatedly(
+pub async fn drive_dns(
     port: u16,
-    question: &Question,
+    query: &DnsQuery,
     clients: u16,
     window: Duration,
     echo: bool,
-) -> Result<Load, String> {
+) -> Result<LoadStats, String> {
     let mut sockets = Vec::new();
     for _ in 0..clients {
         sockets.push(connect(port).await.map_err(|e| format!("UDP port {port}: {e}"))?);
@@ -28,21 +28,21 @@ pub async fn ask_repeatedly(
     let start = Instant::now();
     let mut tasks = JoinSet::new();
     for socket in sockets {
-        tasks.spawn(repeat(socket, question.clone(), start + window, echo));
+        tasks.spawn(repeat(socket, query.clone(), start + window, echo));
     }
-    let mut load = Load::default();
-    while let Some(ended) = tasks.join_next().await {
-        load.add(&ended.map_err(|e| format!("a client ended early: {e}"))??);
+    let mut load = LoadStats::default();
+    while let Some(finished) = tasks.join_next().await {
+        load.merge(&finished.map_err(|e| format!("a client ended early: {e}"))??);
     }
-    load.took = start.elapsed();
+    load.elapsed = start.elapsed();
     Ok(load)
 }
 
 /// Sends one query and returns the response.
-pub async fn ask(port: u16, question: &mut Question) -> Result<Vec<u8>, String> {
+pub async fn query_once(port: u16, query: &mut DnsQuery) -> Result<Vec<u8>, String> {
     let socket = connect(port).await.map_err(|e| format!("UDP port {port}: {e}"))?;
-    let mut buffer = vec![0; LARGEST];
-    let length = exchange(&socket, question.with_id(1), &mut buffer).await?;
+    let mut buffer = vec![0; MAX_DATAGRAM_BYTES];
+    let length = exchange(&socket, query.with_id(1), &mut buffer).await?;
     buffer.truncate(length);
     Ok(buffer)
 }
@@ -55,26 +55,26 @@ async fn connect(port: u16) -> std::io::Result<UdpSocket> {
 
 async fn repeat(
     socket: UdpSocket,
-    mut question: Question,
-    end: Instant,
+    mut query: DnsQuery,
+    deadline: Instant,
     echo: bool,
-) -> Result<Load, String> {
-    let mut load = Load::default();
-    let mut buffer = vec![0; LARGEST];
+) -> Result<LoadStats, String> {
+    let mut load = LoadStats::default();
+    let mut buffer = vec![0; MAX_DATAGRAM_BYTES];
     let mut before = Instant::now();
     for id in (0..=u16::MAX).cycle() {
-        let length = exchange(&socket, question.with_id(id), &mut buffer).await?;
-        let answer = buffer.get(..length).unwrap_or_default();
+        let length = exchange(&socket, query.with_id(id), &mut buffer).await?;
+        let response = buffer.get(..length).unwrap_or_default();
         if echo {
-            if answer != question.with_id(id) {
+            if response != query.with_id(id) {
                 return Err("the echo differs from the query".to_owned());
             }
         } else {
-            question.is_answered_by(answer)?;
+            query.check_response(response)?;
         }
         let now = Instant::now();
-        load.note(now - before);
-        if now >= end {
+        load.record(now - before);
+        if now >= deadline {
             break;
         }
         before = now;
@@ -84,7 +84,7 @@ async fn repeat(
 
 async fn exchange(socket: &UdpSocket, packet: &[u8], buffer: &mut [u8]) -> Result<usize, String> {
     socket.send(packet).await.map_err(|e| format!("cannot send a query: {e}"))?;
-    let received = tokio::time::timeout(PATIENCE, socket.recv(buffer)).await;
-    let received = received.map_err(|_| format!("no DNS response within {PATIENCE:?}"))?;
+    let received = tokio::time::timeout(WAIT_TIMEOUT, socket.recv(buffer)).await;
+    let received = received.map_err(|_| format!("no DNS response within {WAIT_TIMEOUT:?}"))?;
     received.map_err(|e| format!("cannot read a response: {e}"))
 }

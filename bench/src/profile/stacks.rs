@@ -9,7 +9,7 @@ pub struct Stacks(BTreeMap<Vec<String>, u64>);
 impl Stacks {
     /// Parses `perf script -F comm,ip,sym` output: a thread line, one line per frame (innermost
     /// first) and a blank line.
-    pub fn read(text: &str) -> Self {
+    pub fn parse(text: &str) -> Self {
         let mut stacks = Self::default();
         let mut stack: Vec<String> = Vec::new();
         for line in text.lines().chain(std::iter::once("")) {
@@ -44,19 +44,21 @@ impl Stacks {
     }
 
     /// Ranks functions by the samples in which they are the innermost frame.
-    pub fn own(&self, most: usize) -> Vec<(String, u64)> {
-        self.ranked(most, |stack| stack.last().into_iter().collect())
+    pub fn by_self_time(&self, max: usize) -> Vec<(String, u64)> {
+        self.ranked(max, |stack| stack.last().into_iter().collect())
     }
 
     /// Ranks functions by the samples in which they appear at all. Standard library frames are
     /// omitted because they are in every stack.
-    pub fn with_callees(&self, most: usize) -> Vec<(String, u64)> {
-        self.ranked(most, |stack| stack.iter().skip(1).filter(|name| !is_passage(name)).collect())
+    pub fn by_total_time(&self, max: usize) -> Vec<(String, u64)> {
+        self.ranked(max, |stack| {
+            stack.iter().skip(1).filter(|name| !is_runtime_frame(name)).collect()
+        })
     }
 
     fn ranked<'a>(
         &'a self,
-        most: usize,
+        max: usize,
         functions: impl Fn(&'a [String]) -> BTreeSet<&'a String>,
     ) -> Vec<(String, u64)> {
         let mut sums: BTreeMap<&String, u64> = BTreeMap::new();
@@ -68,12 +70,12 @@ impl Stacks {
         let mut sums: Vec<(String, u64)> =
             sums.into_iter().map(|(name, count)| (name.clone(), count)).collect();
         sums.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
-        sums.truncate(most);
+        sums.truncate(max);
         sums
     }
 }
 
-fn is_passage(name: &str) -> bool {
+fn is_runtime_frame(name: &str) -> bool {
     const ROOTS: [&str; 6] = ["std::", "core::", "alloc::", "__rust", "clone3", "start_thread"];
     let name = name.trim_start_matches('<');
     ROOTS.iter().any(|root| name.starts_with(root))
@@ -113,23 +115,23 @@ worker-1
 
     #[test]
     fn stacks_are_counted_and_folded() {
-        let stacks = Stacks::read(TEXT);
+        let stacks = Stacks::parse(TEXT);
         assert_eq!(stacks.samples(), 3);
         assert_eq!(
             stacks.folded(),
             "worker-1;main;serve::answer 1\nworker-1;main;serve::answer;<T as Encode>::encode 2\n"
         );
-        assert_eq!(stacks.own(1), [("<T as Encode>::encode".to_owned(), 2)]);
-        assert_eq!(stacks.with_callees(9).first().map(|(_, count)| *count), Some(3));
+        assert_eq!(stacks.by_self_time(1), [("<T as Encode>::encode".to_owned(), 2)]);
+        assert_eq!(stacks.by_total_time(9).first().map(|(_, count)| *count), Some(3));
     }
 
     #[test]
     fn recursive_function_counts_once_per_sample() {
-        let stacks = Stacks::read("t\n\t1 f\n\t2 f\n\t3 f\n");
-        assert_eq!(stacks.with_callees(9), [("f".to_owned(), 1)]);
-        let passed =
-            Stacks::read("t\n\t1 f\n\t2 <core::F as core::Call>::call\n\t3 std::thread::go\n");
-        assert_eq!(passed.with_callees(9), [("f".to_owned(), 1)]);
-        assert_eq!(Stacks::read(""), Stacks::default());
+        let stacks = Stacks::parse("t\n\t1 f\n\t2 f\n\t3 f\n");
+        assert_eq!(stacks.by_total_time(9), [("f".to_owned(), 1)]);
+        let with_runtime_frames =
+            Stacks::parse("t\n\t1 f\n\t2 <core::F as core::Call>::call\n\t3 std::thread::go\n");
+        assert_eq!(with_runtime_frames.by_total_time(9), [("f".to_owned(), 1)]);
+        assert_eq!(Stacks::parse(""), Stacks::default());
     }
 }

@@ -2,10 +2,10 @@
 
 use model::{
     Tenancy,
-    acl::{Access, Authorizer, DefaultPolicy, Names, Resource, Right, Rules},
+    acl::{Access, Authorizer, DefaultPolicy, Names, Permission, Resource, Rules},
 };
 
-use crate::law;
+use crate::invariant;
 
 /// Tokens that the mutator may insert.
 pub const DICTIONARY: &[&str] = &[
@@ -24,7 +24,7 @@ pub const DICTIONARY: &[&str] = &[
 /// # Panics
 /// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
-    let Some(text) = law::text(data) else { return };
+    let Some(text) = invariant::as_utf8(data) else { return };
     let rules = match Rules::parse(text) {
         Ok(rules) => rules,
         Err(error) => {
@@ -35,11 +35,11 @@ pub fn run(data: &[u8]) {
     assert_eq!(Rules::merged([&rules, &rules]), rules);
     let authorizer = Authorizer::new(rules, DefaultPolicy::Deny);
     for name in ["", "a", text] {
-        let may = |access| {
+        let allows = |access| {
             let (resource, names) = (Resource::Key, Names::One(name.into()));
-            authorizer.allows(&Right { resource, access, names, tenancy: Tenancy::default() })
+            authorizer.allows(&Permission { resource, access, names, tenancy: Tenancy::default() })
         };
-        assert!(may(Access::Read) || !may(Access::List));
-        assert!(may(Access::List) || !may(Access::Write));
+        assert!(allows(Access::Read) || !allows(Access::List));
+        assert!(allows(Access::List) || !allows(Access::Write));
     }
 }

@@ -3,7 +3,7 @@
 use model::agent::{AgentService, CheckDefinition, ServiceDefinition};
 use syntax::decoder::Problem;
 
-use crate::law;
+use crate::invariant;
 
 /// Tokens that the mutator may insert.
 pub const DICTIONARY: &[&str] = &[
@@ -44,32 +44,32 @@ pub const DICTIONARY: &[&str] = &[
 pub fn run(data: &[u8]) {
     let Ok(value) = serde_json::from_slice(data) else { return };
     match ServiceDefinition::decode(&value) {
-        Ok(definition) => judge_service(&definition, data),
-        Err(error) => judge_error(&error, data),
+        Ok(definition) => check_service(&definition, data),
+        Err(error) => check_error(&error, data),
     }
     match CheckDefinition::decode(&value) {
-        Ok(definition) => judge_check(&definition, data),
-        Err(error) => judge_error(&error, data),
+        Ok(definition) => check_check_definition(&definition, data),
+        Err(error) => check_error(&error, data),
     }
 }
 
-fn judge_error(error: &Problem, data: &[u8]) {
-    law::one_line(&error.to_string(), data);
+fn check_error(error: &Problem, data: &[u8]) {
+    invariant::assert_one_line(&error.to_string(), data);
 }
 
-fn judge_service(definition: &ServiceDefinition, data: &[u8]) {
+fn check_service(definition: &ServiceDefinition, data: &[u8]) {
     if let Err(error) = definition.validate() {
         error
             .to_string()
             .lines()
             .filter(|line| !line.is_empty())
-            .for_each(|line| law::one_line(line, data));
+            .for_each(|line| invariant::assert_one_line(line, data));
     }
     let row = definition.instance();
-    let shown = AgentService::new(&row, &"dc1".into()).hashed();
-    assert!((1..=16).contains(&shown.content_hash.len()), "{}", shown.content_hash);
+    let service = AgentService::new(&row, &"dc1".into()).with_content_hash();
+    assert!((1..=16).contains(&service.content_hash.len()), "{}", service.content_hash);
     for check in definition.planned_checks("node", &row) {
-        judge_check(&check.definition, data);
+        check_check_definition(&check.definition, data);
         assert_eq!(check.row.service_id, row.id);
     }
     if let Some(sidecar) = definition.sidecar() {
@@ -77,11 +77,11 @@ fn judge_service(definition: &ServiceDefinition, data: &[u8]) {
     }
 }
 
-fn judge_check(definition: &CheckDefinition, data: &[u8]) {
+fn check_check_definition(definition: &CheckDefinition, data: &[u8]) {
     if let Err(error) = definition.validate() {
-        law::one_line(&error.to_string(), data);
+        invariant::assert_one_line(&error.to_string(), data);
     }
     let stored = definition.to_stored();
-    let read = CheckDefinition::from_stored(&stored).expect("stored definition decodes");
-    assert_eq!(read.to_stored(), stored);
+    let decoded = CheckDefinition::from_stored(&stored).expect("stored definition decodes");
+    assert_eq!(decoded.to_stored(), stored);
 }

@@ -1,6 +1,6 @@
 //! Fuzzes the `consul agent` command line (`config::parse_args`), with one argument per input line.
 
-use crate::law;
+use crate::invariant;
 
 /// Tokens that the mutator may insert.
 pub const DICTIONARY: &[&str] = &[
@@ -31,20 +31,20 @@ pub const DICTIONARY: &[&str] = &[
 /// # Panics
 /// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
-    let Some(text) = law::text(data) else { return };
-    let words: Vec<&str> = text.split('\n').collect();
-    match config::parse_args(&words) {
+    let Some(text) = invariant::as_utf8(data) else { return };
+    let argv: Vec<&str> = text.split('\n').collect();
+    match config::parse_args(&argv) {
         Ok(args) => {
-            let again = config::parse_args(&words).expect("the arguments parsed before");
+            let reparsed = config::parse_args(&argv).expect("the arguments parsed before");
             assert_eq!(
                 (args.dev, args.help, &args.sources),
-                (again.dev, again.help, &again.sources)
+                (reparsed.dev, reparsed.help, &reparsed.sources)
             );
             if let Err(error) = config::assemble(&args, &[]) {
                 assert!(error.source_name.starts_with("flags-"), "{error}");
             }
         }
         // Like Go, errors echo arguments verbatim, including line breaks.
-        Err(error) => law::assert_bounded("an error", error.to_string().len(), data),
+        Err(error) => invariant::assert_bounded("an error", error.to_string().len(), data),
     }
 }

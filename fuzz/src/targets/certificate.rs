@@ -3,7 +3,7 @@
 use base64::{Engine, engine::general_purpose::STANDARD};
 use pki::{ClientAuthority, OperatorChain, check_ca_pems, describe, peering_client_config};
 
-use crate::law;
+use crate::invariant;
 
 /// Tokens that the mutator may insert.
 pub const DICTIONARY: &[&str] = &[
@@ -24,16 +24,16 @@ pub const DICTIONARY: &[&str] = &[
 /// # Panics
 /// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
-    if let Some(text) = law::text(data) {
-        judge(text);
+    if let Some(text) = invariant::as_utf8(data) {
+        check_pem(text);
     }
-    judge(&format!(
+    check_pem(&format!(
         "-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n",
         STANDARD.encode(data)
     ));
 }
 
-fn judge(pem: &str) {
+fn check_pem(pem: &str) {
     let entries = [pem.to_owned()];
     match check_ca_pems(&entries) {
         Ok(()) => {
@@ -42,24 +42,24 @@ fn judge(pem: &str) {
                 "an accepted root is unusable for dialing"
             )
         }
-        Err(error) => law::one_line(&error.to_string(), pem.as_bytes()),
+        Err(error) => invariant::assert_one_line(&error.to_string(), pem.as_bytes()),
     }
     match describe(pem) {
-        Ok(facts) => {
-            let hexadecimal = |text: &str| text.chars().all(|c| c.is_ascii_hexdigit() || c == ':');
-            assert_eq!(facts.id.len(), 59, "{}", facts.id);
+        Ok(info) => {
+            let is_hex = |text: &str| text.chars().all(|c| c.is_ascii_hexdigit() || c == ':');
+            assert_eq!(info.id.len(), 59, "{}", info.id);
             assert!(
-                [&facts.id, &facts.serial_hex, &facts.signing_key_id]
+                [&info.id, &info.serial_hex, &info.signing_key_id]
                     .into_iter()
-                    .all(|text| hexadecimal(text))
+                    .all(|text| is_hex(text))
             );
         }
-        Err(error) => law::one_line(&error.to_string(), pem.as_bytes()),
+        Err(error) => invariant::assert_one_line(&error.to_string(), pem.as_bytes()),
     }
     if let Err(error) = OperatorChain::from_pem(pem.as_bytes()) {
-        law::one_line(&error.to_string(), pem.as_bytes());
+        invariant::assert_one_line(&error.to_string(), pem.as_bytes());
     }
     if let Err(error) = ClientAuthority::new().add_pem(pem.as_bytes()) {
-        law::one_line(&error.to_string(), pem.as_bytes());
+        invariant::assert_one_line(&error.to_string(), pem.as_bytes());
     }
 }

@@ -6,7 +6,7 @@ use cli::goflag::FlagSet;
 use syntax::duration::GoDuration;
 use syntax::flags::FlagError;
 
-use crate::law;
+use crate::invariant;
 
 /// Tokens that the mutator may insert.
 pub const DICTIONARY: &[&str] = &[
@@ -44,7 +44,7 @@ struct Values {
     tag: Vec<String>,
 }
 
-fn parse(words: Vec<String>) -> Result<(Values, Vec<String>), FlagError> {
+fn parse(args: Vec<String>) -> Result<(Values, Vec<String>), FlagError> {
     let mut values = Values::default();
     let mut set = FlagSet::default();
     set.string(&mut values.name, "name", "");
@@ -55,22 +55,22 @@ fn parse(words: Vec<String>) -> Result<(Values, Vec<String>), FlagError> {
     set.duration(&mut values.wait, "wait", "");
     set.pairs(&mut values.meta, "meta", "");
     set.list(&mut values.tag, "tag", "");
-    let rest = set.parse(words)?;
+    let rest = set.parse(args)?;
     drop(set);
     Ok((values, rest))
 }
 
 /// Serializes parsed values into an equivalent command line.
-fn written(values: &Values, rest: &[String]) -> Vec<String> {
+fn to_args(values: &Values, rest: &[String]) -> Vec<String> {
     let Values { name, token, cas, n, index, wait, meta, tag } = values;
-    let mut words = vec![format!("-name={name}"), format!("-cas={cas}"), format!("--n={n}")];
-    words.extend([format!("-modify-index={index}"), format!("-wait={wait}")]);
-    words.extend(token.iter().map(|token| format!("-token={token}")));
-    words.extend(meta.iter().map(|(key, value)| format!("-meta={key}={value}")));
-    words.extend(tag.iter().map(|tag| format!("-tag={tag}")));
-    words.push("--".to_owned());
-    words.extend_from_slice(rest);
-    words
+    let mut args = vec![format!("-name={name}"), format!("-cas={cas}"), format!("--n={n}")];
+    args.extend([format!("-modify-index={index}"), format!("-wait={wait}")]);
+    args.extend(token.iter().map(|token| format!("-token={token}")));
+    args.extend(meta.iter().map(|(key, value)| format!("-meta={key}={value}")));
+    args.extend(tag.iter().map(|tag| format!("-tag={tag}")));
+    args.push("--".to_owned());
+    args.extend_from_slice(rest);
+    args
 }
 
 /// Checks that parsed flags round-trip and that errors are bounded.
@@ -78,15 +78,15 @@ fn written(values: &Values, rest: &[String]) -> Vec<String> {
 /// # Panics
 /// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
-    let Some(text) = law::text(data) else { return };
+    let Some(text) = invariant::as_utf8(data) else { return };
     match parse(text.split('\n').map(str::to_owned).collect()) {
         Ok((values, rest)) => {
             assert_eq!(
-                parse(written(&values, &rest)).expect("serialized flags parse"),
+                parse(to_args(&values, &rest)).expect("serialized flags parse"),
                 (values, rest)
             );
         }
         // Like Go, errors echo arguments verbatim, including line breaks.
-        Err(error) => law::assert_bounded("an error", error.to_string().len(), data),
+        Err(error) => invariant::assert_bounded("an error", error.to_string().len(), data),
     }
 }

@@ -3,7 +3,7 @@
 use model::{ConfigEntry, Tenancy, config_entry::DecodeError};
 use state::{Command, Envelope, FORMAT, RequestId};
 
-use crate::law;
+use crate::invariant;
 
 /// Tokens that the mutator may insert.
 pub const DICTIONARY: &[&str] = &[
@@ -40,22 +40,25 @@ pub const DICTIONARY: &[&str] = &[
 /// # Panics
 /// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
-    let Some(text) = law::text(data) else { return };
+    let Some(text) = invariant::as_utf8(data) else { return };
     // `consul config write` accepts both formats through the HCL parser, while the HTTP API parses
     // plain JSON.
     let values = [syntax::hcl::parse(text).ok(), serde_json::from_str(text).ok()];
     for value in values.into_iter().flatten() {
         match ConfigEntry::decode(&value) {
-            Ok(entry) => judge(entry, data),
+            Ok(entry) => check_entry(entry, data),
             Err(DecodeError::Problems(problems)) => {
-                problems.0.iter().for_each(|problem| law::one_line(&problem.to_string(), data));
+                problems
+                    .0
+                    .iter()
+                    .for_each(|problem| invariant::assert_one_line(&problem.to_string(), data));
             }
-            Err(error) => law::one_line(&error.to_string(), data),
+            Err(error) => invariant::assert_one_line(&error.to_string(), data),
         }
     }
 }
 
-fn judge(mut entry: ConfigEntry, data: &[u8]) {
+fn check_entry(mut entry: ConfigEntry, data: &[u8]) {
     if let Err(error) = entry.normalise() {
         let error = error.to_string();
         assert!(!error.is_empty());
@@ -63,7 +66,7 @@ fn judge(mut entry: ConfigEntry, data: &[u8]) {
         return error
             .lines()
             .filter(|line| !line.trim().is_empty())
-            .for_each(|line| law::one_line(line, data));
+            .for_each(|line| invariant::assert_one_line(line, data));
     }
     let envelope = Envelope {
         format: FORMAT,
@@ -78,10 +81,10 @@ fn judge(mut entry: ConfigEntry, data: &[u8]) {
     let bytes = envelope.encode().expect("every entry encodes");
     assert_eq!(Envelope::decode(&bytes), Ok(envelope), "the entry must round-trip through the log");
     let json = serde_json::to_value(&entry).expect("every entry serializes to JSON");
-    let mut again = ConfigEntry::decode(&json).unwrap_or_else(|error| panic!("{error}: {json}"));
-    again.normalise().unwrap_or_else(|error| panic!("{error}: {json}"));
-    assert_eq!((again.kind(), again.name()), (entry.kind(), entry.name()));
-    let mut twice = entry.clone();
-    twice.normalise().expect("a valid entry stays valid");
-    assert_eq!(twice, entry, "normalization must be idempotent");
+    let mut reparsed = ConfigEntry::decode(&json).unwrap_or_else(|error| panic!("{error}: {json}"));
+    reparsed.normalise().unwrap_or_else(|error| panic!("{error}: {json}"));
+    assert_eq!((reparsed.kind(), reparsed.name()), (entry.kind(), entry.name()));
+    let mut renormalized = entry.clone();
+    renormalized.normalise().expect("a valid entry stays valid");
+    assert_eq!(renormalized, entry, "normalization must be idempotent");
 }

@@ -4,7 +4,7 @@ use config::{
     AgentArgs, AgentConfig, Environment, Format, Source, SourceProblem, SourceText, assemble,
 };
 
-use crate::law;
+use crate::invariant;
 
 /// Tokens that the mutator may insert.
 pub const DICTIONARY: &[&str] = &[
@@ -50,42 +50,44 @@ pub const DICTIONARY: &[&str] = &[
 /// # Panics
 /// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
-    let Some(text) = law::text(data) else { return };
+    let Some(text) = invariant::as_utf8(data) else { return };
     for (name, format) in [("f.hcl", Format::Hcl), ("f.json", Format::Json)] {
         match Source::parse(name, text, format) {
-            Ok(_) => build(SourceText { name, text, format }, data),
+            Ok(_) => check_build(SourceText { name, text, format }, data),
             Err(error) => match error.problem {
                 SourceProblem::Syntax(error) => {
-                    law::one_line(&error.to_string(), data);
+                    invariant::assert_one_line(&error.to_string(), data);
                     assert!(error.line >= 1 && error.column >= 1, "{error}");
                 }
                 SourceProblem::Keys(problems) => {
-                    problems.iter().for_each(|problem| law::one_line(&problem.to_string(), data));
+                    problems
+                        .iter()
+                        .for_each(|problem| invariant::assert_one_line(&problem.to_string(), data));
                 }
             },
         }
     }
 }
 
-fn build(source: SourceText<'_>, data: &[u8]) {
-    let machine = Environment::example();
+fn check_build(source: SourceText<'_>, data: &[u8]) {
+    let environment = Environment::example();
     for dev in [true, false] {
         let args = AgentArgs { dev, ..AgentArgs::default() };
-        let built = || {
+        let build_config = || {
             let (settings, _) = assemble(&args, &[source]).expect("the file parsed before");
-            AgentConfig::build(settings, &machine).map_err(|error| error.to_string())
+            AgentConfig::build(settings, &environment).map_err(|error| error.to_string())
         };
-        match (built(), built()) {
-            (Ok((config, warnings)), Ok((again, _))) => {
-                assert_eq!(config, again);
-                assert!(config::needs_restart(&config, &again).is_empty());
+        match (build_config(), build_config()) {
+            (Ok((config, warnings)), Ok((reparsed, _))) => {
+                assert_eq!(config, reparsed);
+                assert!(config::needs_restart(&config, &reparsed).is_empty());
                 let lengths = warnings.iter().map(|warning| warning.to_string().len());
-                law::assert_bounded("warnings", lengths.sum(), data);
+                invariant::assert_bounded("warnings", lengths.sum(), data);
             }
-            (Err(error), Err(again)) => {
-                assert_eq!(error, again);
+            (Err(error), Err(reparsed)) => {
+                assert_eq!(error, reparsed);
                 // The error may quote the input verbatim, including line breaks.
-                law::assert_bounded("an error", error.len(), data);
+                invariant::assert_bounded("an error", error.len(), data);
             }
             _ => panic!("the same file was both accepted and rejected"),
         }

@@ -1,9 +1,9 @@
 //! Fuzzes names within the DNS zone, such as `tag.web.service.dc1` (`dns::parse`,
 //! `dns::DomainName`).
 
-use dns::{Asked, DomainName};
+use dns::{DomainName, ParsedName};
 
-use crate::law;
+use crate::invariant;
 
 /// Tokens that the mutator may insert.
 pub const DICTIONARY: &[&str] = &[
@@ -33,23 +33,23 @@ pub const DICTIONARY: &[&str] = &[
 /// # Panics
 /// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
-    let Some(text) = law::text(data) else { return };
+    let Some(text) = invariant::as_utf8(data) else { return };
     if let Some(name) = DomainName::parse(text) {
         assert!(name.wire_len() <= 255);
         let labels: Vec<&[u8]> = name.labels().collect();
         assert_eq!(DomainName::from_labels(labels), Some(name.clone()));
-        assert!(name.same_as(&name.to_lower()));
-        law::assert_bounded("a name", name.to_string().len(), data);
+        assert!(name.eq_ignore_case(&name.to_lower()));
+        invariant::assert_bounded("a name", name.to_string().len(), data);
     }
     let labels: Vec<&str> = text.split('.').collect();
     for srv in [false, true] {
-        let Some(asked) = dns::parse(&labels, srv) else { continue };
-        if let Asked::Address(ip) = asked {
+        let Some(lookup) = dns::parse(&labels, srv) else { continue };
+        if let ParsedName::Address(ip) = lookup {
             assert!(!ip.to_string().is_empty());
         }
         let folded: Vec<String> = labels.iter().map(|label| label.to_ascii_lowercase()).collect();
         let folded: Vec<&str> = folded.iter().map(String::as_str).collect();
-        let kind = std::mem::discriminant(&asked);
+        let kind = std::mem::discriminant(&lookup);
         let same = dns::parse(&folded, srv).map(|other| std::mem::discriminant(&other));
         assert_eq!(same, Some(kind), "case changes the kind of {labels:?}");
     }

@@ -4,12 +4,12 @@ use std::sync::{Arc, LazyLock};
 
 use config::{AgentConfig, DnsConfig, Environment, assemble, parse_args};
 use dns::{
-    Moment, Resolved, Responder, Step, Transport, Zone, codec,
-    recurse::{self, Outgoing},
+    AnswerContext, Resolved, Responder, Step, Transport, Zone, codec,
+    recurse::{self, RecursorQuery},
 };
 
 use super::store;
-use crate::law;
+use crate::invariant;
 
 /// Tokens that the mutator may insert.
 pub const DICTIONARY: &[&str] = &[
@@ -52,7 +52,7 @@ pub const DICTIONARY: &[&str] = &[
 ];
 
 /// Maximum size of a UDP message without EDNS, in bytes (RFC 1035 section 4.2.1).
-const PLAIN_UDP: usize = 512;
+const MAX_PLAIN_UDP_BYTES: usize = 512;
 
 /// The default DNS settings, and a variant with every relevant option set.
 static SETTINGS: LazyLock<[Arc<DnsConfig>; 2]> = LazyLock::new(|| {
@@ -65,8 +65,8 @@ static SETTINGS: LazyLock<[Arc<DnsConfig>; 2]> = LazyLock::new(|| {
     fragments.map(|hcl| {
         let args = parse_args(&["-dev", "-hcl", hcl]).expect("flags");
         let (settings, _) = assemble(&args, &[]).expect("settings");
-        let machine = Environment { hostname: "node".to_owned(), ..Environment::default() };
-        Arc::new(AgentConfig::build(settings, &machine).expect("valid configuration").0.dns)
+        let environment = Environment { hostname: "node".to_owned(), ..Environment::default() };
+        Arc::new(AgentConfig::build(settings, &environment).expect("valid configuration").0.dns)
     })
 });
 
@@ -82,50 +82,58 @@ pub fn run(data: &[u8]) {
     let zone = Zone::new(settings, "dc1", "default", first & 4 != 0).expect("valid zone");
     let store = store::store();
 
-    let moment = Moment { unix_seconds: 1_795_381_589, seed: u64::from(first >> 3) };
+    let moment = AnswerContext { unix_seconds: 1_795_381_589, seed: u64::from(first >> 3) };
     let responder = Responder::new(&zone, &store, moment);
     match responder.respond(packet, transport) {
-        Step::Reply(reply) => judge(&reply, packet, transport),
+        Step::Reply(reply) => check_reply(&reply, packet, transport),
         Step::Ignore => {}
         Step::Forward(request) => {
-            let outgoing = Outgoing::forward(packet, &request, 7);
+            let outgoing = RecursorQuery::forward(packet, &request, 7);
             assert_eq!(outgoing.packet().len(), packet.len());
-            let _ = outgoing.judge(packet);
-            judge(&recurse::failed(&request).expect("a failure reply encodes"), packet, transport);
+            let _ = outgoing.classify(packet);
+            check_reply(
+                &recurse::servfail(&request).expect("a failure reply encodes"),
+                packet,
+                transport,
+            );
         }
         Step::Resolve(pending) => {
-            let again = responder.respond(packet, transport);
+            let repeated = responder.respond(packet, transport);
             assert_eq!(
-                again,
+                repeated,
                 Step::Resolve(pending.clone()),
                 "the same seed must yield the same result"
             );
             for name in &pending.names {
-                let outgoing = Outgoing::addresses(name, pending.kind, 9);
-                assert!(outgoing.packet().len() > codec::HEADER, "{name}");
+                let outgoing = RecursorQuery::addresses(name, pending.kind, 9);
+                assert!(outgoing.packet().len() > codec::HEADER_LEN, "{name}");
             }
             let reply = responder.finish(&pending.request, &Resolved::new(), transport);
-            judge(&reply.expect("a reply without recursor results encodes"), packet, transport);
+            check_reply(
+                &reply.expect("a reply without recursor results encodes"),
+                packet,
+                transport,
+            );
         }
     }
 }
 
-fn judge(reply: &[u8], packet: &[u8], transport: Transport) {
-    assert!(reply.len() >= codec::HEADER, "{reply:?}");
+fn check_reply(reply: &[u8], packet: &[u8], transport: Transport) {
+    assert!(reply.len() >= codec::HEADER_LEN, "{reply:?}");
     assert_eq!(reply.get(..2), packet.get(..2), "the reply ID must match the query");
     assert!(reply[2] & 0x80 != 0, "the QR bit must be set");
     assert_eq!(
         codec::decode(reply),
-        Err(codec::Rejected::Silently),
+        Err(codec::Rejected::Drop),
         "a reply must not be accepted as a query"
     );
-    let room = match (transport, codec::decode(packet)) {
+    let max_len = match (transport, codec::decode(packet)) {
         (Transport::Tcp, _) => usize::from(u16::MAX),
-        (Transport::Udp, Ok(request)) => {
-            request.edns.map_or(PLAIN_UDP, |edns| usize::from(edns.udp_size).max(PLAIN_UDP))
-        }
-        (Transport::Udp, Err(_)) => codec::HEADER,
+        (Transport::Udp, Ok(request)) => request.edns.map_or(MAX_PLAIN_UDP_BYTES, |edns| {
+            usize::from(edns.udp_size).max(MAX_PLAIN_UDP_BYTES)
+        }),
+        (Transport::Udp, Err(_)) => codec::HEADER_LEN,
     };
-    assert!(reply.len() <= room, "{} bytes exceed the limit of {room}", reply.len());
-    law::assert_bounded("records", codec::decode_records(reply).len(), reply);
+    assert!(reply.len() <= max_len, "{} bytes exceed the limit of {max_len}", reply.len());
+    invariant::assert_bounded("records", codec::decode_records(reply).len(), reply);
 }

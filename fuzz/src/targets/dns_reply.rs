@@ -2,10 +2,10 @@
 
 use dns::{
     DomainName, RecordType, Transport, codec,
-    recurse::{self, Outgoing, Verdict},
+    recurse::{self, RecursorQuery, ReplyKind},
 };
 
-use crate::law;
+use crate::invariant;
 
 /// Tokens that the mutator may insert.
 pub const DICTIONARY: &[&str] = &[
@@ -25,10 +25,10 @@ pub const DICTIONARY: &[&str] = &[
 /// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
     let name = DomainName::parse("db.example.com").expect("valid name");
-    let outgoing = Outgoing::addresses(&name, RecordType::A, 0x1234);
-    if outgoing.judge(data) == Verdict::Answer {
+    let outgoing = RecursorQuery::addresses(&name, RecordType::A, 0x1234);
+    if outgoing.classify(data) == ReplyKind::Answer {
         assert_eq!(data.get(..2), outgoing.packet().get(..2), "accepted a reply with the wrong ID");
-        let question = codec::HEADER..outgoing.packet().len();
+        let question = codec::HEADER_LEN..outgoing.packet().len();
         let (sent, echoed) = (outgoing.packet().get(question.clone()), data.get(question));
         let same = sent.zip(echoed).is_some_and(|(sent, echoed)| sent.eq_ignore_ascii_case(echoed));
         assert!(same, "accepted a reply to a different query");
@@ -37,12 +37,12 @@ pub fn run(data: &[u8]) {
     assert!(records.len() <= data.len());
     for record in &records {
         assert!(record.name.wire_len() <= 255);
-        law::assert_bounded("a name", record.name.to_string().len(), data);
+        invariant::assert_bounded("a name", record.name.to_string().len(), data);
     }
     let request = codec::decode(outgoing.packet()).expect("the outgoing query decodes");
-    for (transport, room) in [(Transport::Udp, 512), (Transport::Tcp, usize::from(u16::MAX))] {
+    for (transport, max_len) in [(Transport::Udp, 512), (Transport::Tcp, usize::from(u16::MAX))] {
         let relayed = recurse::relay(&request, data.to_vec(), transport).expect("something");
-        assert!(relayed.len() <= room, "{}", relayed.len());
+        assert!(relayed.len() <= max_len, "{}", relayed.len());
         assert!(data.len() < 2 || relayed.get(..2) == outgoing.packet().get(..2));
     }
 }

@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 use serde_json::{Value, json};
 use syntax::filter::{Field, Filter, Kind};
 
-use crate::law;
+use crate::invariant;
 
 /// Tokens that the mutator may insert.
 pub const DICTIONARY: &[&str] = &[
@@ -73,7 +73,7 @@ static ROWS: LazyLock<[Value; 3]> = LazyLock::new(|| {
 /// # Panics
 /// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
-    let Some(text) = law::text(data) else { return };
+    let Some(text) = invariant::as_utf8(data) else { return };
     let filter = match Filter::new(text, &ROW) {
         Ok(filter) => filter,
         Err(error) => {
@@ -82,22 +82,22 @@ pub fn run(data: &[u8]) {
                 error.starts_with("Failed to create boolean expression evaluator: "),
                 "{error}"
             );
-            return law::one_line(&error, data);
+            return invariant::assert_one_line(&error, data);
         }
     };
-    let answers = |filter: &Filter| ROWS.iter().map(|row| filter.matches(row)).collect::<Vec<_>>();
-    let found = answers(&filter);
+    let evaluate = |filter: &Filter| ROWS.iter().map(|row| filter.matches(row)).collect::<Vec<_>>();
+    let found = evaluate(&filter);
     if text.is_empty() {
-        assert!(found.iter().all(|kept| *kept), "an empty filter must match every row");
+        assert!(found.iter().all(|matched| *matched), "an empty filter must match every row");
         return;
     }
     // Wrapping the expression may exceed the depth or length limit.
-    if let Ok(same) = Filter::new(&format!("({text})"), &ROW) {
-        assert_eq!(answers(&same), found, "parentheses must not change the result");
+    if let Ok(parenthesized) = Filter::new(&format!("({text})"), &ROW) {
+        assert_eq!(evaluate(&parenthesized), found, "parentheses must not change the result");
     }
-    if let Ok(other) = Filter::new(&format!("not ({text})"), &ROW) {
+    if let Ok(negated) = Filter::new(&format!("not ({text})"), &ROW) {
         assert!(
-            answers(&other).iter().zip(&found).all(|(a, b)| a != b),
+            evaluate(&negated).iter().zip(&found).all(|(a, b)| a != b),
             "`not` must invert the result"
         );
     }

@@ -2,7 +2,7 @@
 
 use syntax::duration::GoDuration;
 
-use crate::law;
+use crate::invariant;
 
 /// Tokens that the mutator may insert.
 pub const DICTIONARY: &[&str] = &[
@@ -31,14 +31,14 @@ pub const DICTIONARY: &[&str] = &[
 /// # Panics
 /// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
-    let Some(text) = law::text(data) else { return };
+    let Some(text) = invariant::as_utf8(data) else { return };
     match text.parse::<GoDuration>() {
-        Ok(span) => {
-            let printed = span.to_string();
+        Ok(duration) => {
+            let printed = duration.to_string();
             assert!(printed.len() <= 32, "{printed}");
-            assert_eq!(printed.parse(), Ok(span), "{printed}");
-            assert_eq!(span.to_std().is_none(), span < GoDuration::ZERO);
+            assert_eq!(printed.parse(), Ok(duration), "{printed}");
+            assert_eq!(duration.to_std().is_none(), duration < GoDuration::ZERO);
         }
-        Err(error) => law::one_line(&error.to_string(), data),
+        Err(error) => invariant::assert_one_line(&error.to_string(), data),
     }
 }

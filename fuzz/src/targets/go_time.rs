@@ -2,7 +2,7 @@
 
 use syntax::gotime::{GoTime, format_rfc3339, parse_rfc3339};
 
-use crate::law;
+use crate::invariant;
 
 /// Tokens that the mutator may insert.
 pub const DICTIONARY: &[&str] = &[
@@ -24,19 +24,19 @@ pub const DICTIONARY: &[&str] = &[
 /// # Panics
 /// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
-    let Some(text) = law::text(data) else { return };
+    let Some(text) = invariant::as_utf8(data) else { return };
     match text.parse::<GoTime>() {
         Ok(time) => {
             assert_eq!(time.rfc3339().parse(), Ok(time));
             assert_eq!(GoTime::new(time.unix_seconds(), time.subsecond_nanos()), Some(time));
             assert!(!time.to_string().is_empty());
         }
-        Err(error) => law::one_line(&error.to_string(), data),
+        Err(error) => invariant::assert_one_line(&error.to_string(), data),
     }
     match parse_rfc3339(text) {
         Ok(nanoseconds) => {
             assert_eq!(parse_rfc3339(&format_rfc3339(nanoseconds)), Ok(nanoseconds));
         }
-        Err(error) => law::one_line(&error.to_string(), data),
+        Err(error) => invariant::assert_one_line(&error.to_string(), data),
     }
 }

@@ -10,7 +10,7 @@ use wire::{
     status::Status,
 };
 
-use crate::law;
+use crate::invariant;
 
 /// Tokens that the mutator may insert.
 pub const DICTIONARY: &[&str] = &[
@@ -27,16 +27,16 @@ pub const DICTIONARY: &[&str] = &[
 ];
 
 /// One round-trip check per message type.
-const READERS: &[fn(&[u8])] = &[
-    read::<ReplicationMessage>,
-    read::<ExportedService>,
-    read::<ExportedServiceList>,
-    read::<PeeringTrustBundle>,
-    read::<PeeringServerAddresses>,
-    read::<ExchangeSecretRequest>,
-    read::<ExchangeSecretResponse>,
-    read::<LeaderAddress>,
-    read::<Status>,
+const CHECKS: &[fn(&[u8])] = &[
+    check_round_trip::<ReplicationMessage>,
+    check_round_trip::<ExportedService>,
+    check_round_trip::<ExportedServiceList>,
+    check_round_trip::<PeeringTrustBundle>,
+    check_round_trip::<PeeringServerAddresses>,
+    check_round_trip::<ExchangeSecretRequest>,
+    check_round_trip::<ExchangeSecretResponse>,
+    check_round_trip::<LeaderAddress>,
+    check_round_trip::<Status>,
 ];
 
 /// Checks that a decoded message round-trips. The first byte selects the message type.
@@ -44,21 +44,21 @@ const READERS: &[fn(&[u8])] = &[
 /// # Panics
 /// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
-    if let Some((read, rest)) = law::choice(data, READERS) {
-        read(rest);
+    if let Some((check, rest)) = invariant::choice(data, CHECKS) {
+        check(rest);
     }
 }
 
-fn read<M: Message + Default + PartialEq + std::fmt::Debug>(bytes: &[u8]) {
+fn check_round_trip<M: Message + Default + PartialEq + std::fmt::Debug>(bytes: &[u8]) {
     match M::decode(bytes) {
         Ok(message) => {
-            let written = message.encode_to_vec();
+            let encoded = message.encode_to_vec();
             // Re-encoding may change the size of varints, but strings and lists cannot grow.
-            law::assert_bounded("a message", written.len(), bytes);
-            let again = M::decode(written.as_slice()).expect("a re-encoded message decodes");
+            invariant::assert_bounded("a message", encoded.len(), bytes);
+            let reparsed = M::decode(encoded.as_slice()).expect("a re-encoded message decodes");
             // Compare bytes rather than messages, because NaN does not equal itself.
-            assert_eq!(again.encode_to_vec(), written);
+            assert_eq!(reparsed.encode_to_vec(), encoded);
         }
-        Err(error) => law::one_line(&error.to_string(), bytes),
+        Err(error) => invariant::assert_one_line(&error.to_string(), bytes),
     }
 }

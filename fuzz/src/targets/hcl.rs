@@ -3,7 +3,7 @@
 use serde_json::Value;
 use syntax::hcl::{HclError, as_list, as_object, parse};
 
-use crate::law;
+use crate::invariant;
 
 /// Tokens that the mutator may insert.
 pub const DICTIONARY: &[&str] = &[
@@ -37,22 +37,22 @@ pub const DICTIONARY: &[&str] = &[
 /// # Panics
 /// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
-    let Some(text) = law::text(data) else { return };
+    let Some(text) = invariant::as_utf8(data) else { return };
     match parse(text) {
-        Ok(value) => judge(&value, data),
-        Err(error) => judge_error(&error, text),
+        Ok(value) => check_value(&value, data),
+        Err(error) => check_error(&error, text),
     }
 }
 
-fn judge(value: &Value, data: &[u8]) {
+fn check_value(value: &Value, data: &[u8]) {
     assert!(value.is_object(), "the root must be an object");
     let json = value.to_string();
-    law::assert_bounded("JSON", json.len(), data);
+    invariant::assert_bounded("JSON", json.len(), data);
     // The JSON nesting limit may be lower than HCL's.
-    if let (Ok(again), Ok(plain)) = (parse(&json), serde_json::from_str::<Value>(&json)) {
+    if let (Ok(reparsed), Ok(plain)) = (parse(&json), serde_json::from_str::<Value>(&json)) {
         // Compare with the reparsed JSON rather than the original, since floats may round
         // differently.
-        assert_eq!(again, plain, "reparsing must not change the shape");
+        assert_eq!(reparsed, plain, "reparsing must not change the shape");
     }
     walk(value);
 }
@@ -71,10 +71,14 @@ fn walk(value: &Value) {
     }
 }
 
-fn judge_error(error: &HclError, text: &str) {
-    law::one_line(&error.to_string(), text.as_bytes());
+fn check_error(error: &HclError, text: &str) {
+    invariant::assert_one_line(&error.to_string(), text.as_bytes());
     let lines = text.split('\n').count();
     assert!((1..=lines).contains(&error.line), "line {} of {lines}", error.line);
-    let longest = text.split('\n').map(str::len).max().unwrap_or_default();
-    assert!((1..=longest + 2).contains(&error.column), "column {} of {longest}", error.column);
+    let max_line_len = text.split('\n').map(str::len).max().unwrap_or_default();
+    assert!(
+        (1..=max_line_len + 2).contains(&error.column),
+        "column {} of {max_line_len}",
+        error.column
+    );
 }

@@ -3,7 +3,7 @@
 use http_api::parsers::{self, BodyKind};
 use serde_json::Value;
 
-use crate::law;
+use crate::invariant;
 
 /// Tokens that the mutator may insert.
 pub const DICTIONARY: &[&str] = &[
@@ -44,14 +44,14 @@ pub const DICTIONARY: &[&str] = &[
 /// # Panics
 /// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
-    let Some((kind, body)) = law::choice(data, &BodyKind::ALL) else { return };
+    let Some((kind, body)) = invariant::choice(data, &BodyKind::ALL) else { return };
     match parsers::body(kind, body) {
-        Ok(text) => law::assert_bounded("a body", text.len(), body),
+        Ok(text) => invariant::assert_bounded("a body", text.len(), body),
         Err(error) => {
-            law::one_line(&error, body);
+            invariant::assert_one_line(&error, body);
             // Errors about conflicting tenancy fields intentionally echo the names.
             if !error.starts_with("Invalid body") {
-                judge_error(kind, body, &error);
+                check_error(kind, body, &error);
             }
         }
     }
@@ -59,12 +59,13 @@ pub fn run(data: &[u8]) {
 
 /// Asserts that `error` echoes no string from the body. Text that also appears in the error for a
 /// masked body is part of the fixed message.
-fn judge_error(kind: BodyKind, body: &[u8], error: &str) {
+fn check_error(kind: BodyKind, body: &[u8], error: &str) {
     let Ok(value) = serde_json::from_slice::<Value>(body) else { return };
     let other = parsers::body(kind, masked(&value).to_string().as_bytes());
-    let ours = |text: &str| other.as_ref().is_err_and(|other| other.contains(text));
-    let repeated = texts(&value).into_iter().find(|text| error.contains(text) && !ours(text));
-    assert_eq!(repeated, None, "{error}");
+    let is_fixed_text = |text: &str| other.as_ref().is_err_and(|other| other.contains(text));
+    let leaked =
+        long_strings(&value).into_iter().find(|text| error.contains(text) && !is_fixed_text(text));
+    assert_eq!(leaked, None, "{error}");
 }
 
 /// Replaces long strings with filler of the same length, leaving keys unchanged.
@@ -78,17 +79,17 @@ fn masked(value: &Value) -> Value {
 }
 
 /// Returns the string values that are long enough to be secrets.
-fn texts(value: &Value) -> Vec<&str> {
-    let (mut texts, mut left) = (Vec::new(), vec![value]);
-    while let Some(value) = left.pop() {
+fn long_strings(value: &Value) -> Vec<&str> {
+    let (mut strings, mut pending) = (Vec::new(), vec![value]);
+    while let Some(value) = pending.pop() {
         match value {
-            Value::String(text) if is_long(text) => texts.push(text.as_str()),
-            Value::Array(items) => left.extend(items),
-            Value::Object(map) => left.extend(map.values()),
+            Value::String(text) if is_long(text) => strings.push(text.as_str()),
+            Value::Array(items) => pending.extend(items),
+            Value::Object(map) => pending.extend(map.values()),
             _ => {}
         }
     }
-    texts
+    strings
 }
 
 const fn is_long(text: &str) -> bool {

@@ -2,7 +2,7 @@
 
 use http_api::parsers;
 
-use crate::law;
+use crate::invariant;
 
 /// Tokens that the mutator may insert.
 pub const DICTIONARY: &[&str] = &[
@@ -26,21 +26,21 @@ pub const DICTIONARY: &[&str] = &[
 /// # Panics
 /// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
-    let Some(text) = law::text(data) else { return };
-    if let Some(clean) = parsers::redirected(text) {
+    let Some(text) = invariant::as_utf8(data) else { return };
+    if let Some(clean) = parsers::redirect_target(text) {
         assert!(
             clean.starts_with('/') && !clean.starts_with("//"),
             "{clean} redirects to another origin"
         );
-        assert!(parsers::redirected(&clean).is_none(), "{clean}");
+        assert!(parsers::redirect_target(&clean).is_none(), "{clean}");
         assert!(clean.len() <= text.len() + 1);
     }
-    match parsers::rest(text) {
+    match parsers::path_suffix(text) {
         Ok(rest) => {
             assert!(!rest.contains(char::is_control), "{rest:?}");
             let encoded: String = rest.bytes().map(|byte| format!("%{byte:02x}")).collect();
-            assert_eq!(parsers::rest(&encoded), Ok(rest));
+            assert_eq!(parsers::path_suffix(&encoded), Ok(rest));
         }
-        Err(error) => law::one_line(&error, data),
+        Err(error) => invariant::assert_one_line(&error, data),
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use http_api::parsers::{self, Waits};
 
-use crate::law;
+use crate::invariant;
 
 /// Tokens that the mutator may insert.
 pub const DICTIONARY: &[&str] = &[
@@ -37,34 +37,36 @@ pub const DICTIONARY: &[&str] = &[
     "\nCache-Control: max-age=30",
 ];
 
-const WAITS: Waits = Waits { default: Duration::from_secs(300), longest: Duration::from_secs(600) };
+const WAITS: Waits = Waits { default: Duration::from_secs(300), max: Duration::from_secs(600) };
 
 /// Checks that query pairs round-trip and that the wait never exceeds the maximum plus 1/16 jitter.
 ///
 /// # Panics
 /// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
-    let Some(text) = law::text(data) else { return };
+    let Some(text) = invariant::as_utf8(data) else { return };
     let mut lines = text.split('\n');
     let raw = lines.next().unwrap_or_default();
     let headers: HeaderMap = lines.filter_map(header).collect();
     let pairs = match parsers::query(raw) {
         Ok(pairs) => pairs,
-        Err(error) => return law::one_line(&error, data),
+        Err(error) => return invariant::assert_one_line(&error, data),
     };
-    let written: Vec<String> = pairs
+    let encoded: Vec<String> = pairs
         .iter()
-        .map(|(name, value)| format!("{}={}", parsers::encoded(name), parsers::encoded(value)))
+        .map(|(name, value)| {
+            format!("{}={}", parsers::encode_query(name), parsers::encode_query(value))
+        })
         .collect();
-    assert_eq!(parsers::query(&written.join("&")), Ok(pairs));
+    assert_eq!(parsers::query(&encoded.join("&")), Ok(pairs));
     match parsers::options(raw, &headers, WAITS) {
         Ok(options) => {
-            assert!(options.wait <= WAITS.longest + WAITS.longest / 16, "{options:?}");
+            assert!(options.wait <= WAITS.max + WAITS.max / 16, "{options:?}");
             let names = [&options.partition, &options.namespace];
-            let folded = |name: &String| name.to_lowercase() == *name;
-            assert!(names.into_iter().flatten().all(folded), "{options:?}");
+            let is_lowercase = |name: &String| name.to_lowercase() == *name;
+            assert!(names.into_iter().flatten().all(is_lowercase), "{options:?}");
         }
-        Err(error) => law::one_line(&error, data),
+        Err(error) => invariant::assert_one_line(&error, data),
     }
 }
 

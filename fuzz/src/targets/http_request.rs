@@ -18,7 +18,7 @@ use product_tests::ports;
 use serde_json::Value;
 use tokio::runtime::{Builder, Runtime};
 
-use crate::law;
+use crate::invariant;
 
 /// Tokens that the mutator may insert.
 pub const DICTIONARY: &[&str] = &[
@@ -66,7 +66,7 @@ pub const DICTIONARY: &[&str] = &[
 
 /// Paths that are skipped because they would stop the agent, or make it dial, run or read something
 /// named in the request.
-const KEPT_OUT: &[&str] = &[
+const EXCLUDED_PATHS: &[&str] = &[
     "/v1/agent/leave",
     "/v1/agent/join/",
     "/v1/agent/force-leave/",
@@ -77,10 +77,10 @@ const KEPT_OUT: &[&str] = &[
 ];
 
 /// Number of requests after which the agent is replaced, to discard accumulated state.
-const REQUESTS: u32 = 3_000;
+const MAX_REQUESTS_PER_AGENT: u32 = 3_000;
 
 /// Request timeout. Only a blocking query could take this long.
-const PATIENCE: Duration = Duration::from_secs(30);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Checks that every request completes in time, JSON bodies are valid, redirects are same-origin
 /// and error lines are bounded.
@@ -90,14 +90,15 @@ const PATIENCE: Duration = Duration::from_secs(30);
 pub fn run(data: &[u8]) {
     if let Some(request) = request(data) {
         let mut cluster = CLUSTER.lock().unwrap_or_else(PoisonError::into_inner);
-        if cluster.as_ref().is_none_or(|cluster| cluster.answered >= REQUESTS) {
+        if cluster.as_ref().is_none_or(|cluster| cluster.requests_served >= MAX_REQUESTS_PER_AGENT)
+        {
             if let Some(old) = cluster.take() {
-                old.end();
+                old.shutdown();
             }
             *cluster = Some(Cluster::start());
         }
         if let Some(cluster) = cluster.as_mut() {
-            cluster.judge(request, data);
+            cluster.check(request, data);
         }
     }
 }
@@ -107,11 +108,11 @@ fn request(data: &[u8]) -> Option<Request<Full<Bytes>>> {
     let end = data.windows(2).position(|pair| pair == b"\n\n");
     let (head, body) = data.split_at(end.unwrap_or(data.len()));
     let body = body.get(2..).unwrap_or_default();
-    let mut lines = law::text(head)?.split('\n');
+    let mut lines = invariant::as_utf8(head)?.split('\n');
     let mut words = lines.next()?.split(' ');
     let (method, target) = (words.next()?, words.next()?);
     let (path, query) = target.split_once('?').unwrap_or((target, ""));
-    if KEPT_OUT.iter().any(|kept_out| path.starts_with(kept_out.trim_end_matches('/'))) {
+    if EXCLUDED_PATHS.iter().any(|excluded| path.starts_with(excluded.trim_end_matches('/'))) {
         return None;
     }
     // The first `wait` parameter wins, so no request blocks for long.
@@ -129,7 +130,7 @@ struct Cluster {
     runtime: Runtime,
     agent: Agent,
     api: HttpApi,
-    answered: u32,
+    requests_served: u32,
 }
 
 impl Cluster {
@@ -141,55 +142,55 @@ impl Cluster {
             .expect("the runtime starts");
         let hcl = format!(
             "bind_addr = \"127.0.0.1\" node_name = \"fuzz\" ports {{ http = -1 https = -1 dns = -1 grpc = {} grpc_tls = {} }}",
-            ports::one(),
-            ports::one(),
+            ports::free_port(),
+            ports::free_port(),
         );
         let args = config::parse_args(&["-dev", "-hcl", &hcl]).expect("flags");
         let (config, _) = agent::load(&args).expect("valid configuration");
         let (agent, _) = runtime.block_on(Agent::start(args, config)).expect("the agent starts");
         let api = HttpApi::new(agent.clone());
-        let mut cluster = Self { runtime, agent, api, answered: 0 };
+        let mut cluster = Self { runtime, agent, api, requests_served: 0 };
         let ready = |cluster: &mut Self| {
             let request =
                 Request::put("/v1/kv/ready").body(Full::default()).expect("valid request");
-            cluster.answer(request).0 == StatusCode::OK
+            cluster.send(request).0 == StatusCode::OK
         };
         assert!((0..1_000_000).any(|_| ready(&mut cluster)), "the agent was never elected");
         cluster
     }
 
-    fn end(self) {
+    fn shutdown(self) {
         self.runtime.block_on(self.agent.shutdown());
     }
 
     /// Returns the status, content type, redirect location and body. The body is empty for
     /// streaming or compressed responses.
-    fn answer(&mut self, request: Request<Full<Bytes>>) -> (StatusCode, String, String, Bytes) {
-        self.answered += 1;
-        let answered = self.runtime.block_on(async {
-            tokio::time::timeout(PATIENCE, async {
-                let (parts, body) = self.api.answer(request).await.into_parts();
+    fn send(&mut self, request: Request<Full<Bytes>>) -> (StatusCode, String, String, Bytes) {
+        self.requests_served += 1;
+        let response = self.runtime.block_on(async {
+            tokio::time::timeout(REQUEST_TIMEOUT, async {
+                let (parts, body) = self.api.respond(request).await.into_parts();
                 let text = |name: &str| {
                     let value = parts.headers.get(name).map(|value| value.as_bytes());
                     String::from_utf8_lossy(value.unwrap_or_default()).into_owned()
                 };
                 let compressed = parts.headers.contains_key("content-encoding");
-                let is_whole = body.size_hint().exact().is_some() && !compressed;
-                let bytes = match is_whole {
+                let is_complete = body.size_hint().exact().is_some() && !compressed;
+                let bytes = match is_complete {
                     true => body.collect().await.expect("the body is readable").to_bytes(),
                     false => Bytes::new(),
                 };
-                let kind = if is_whole { text("content-type") } else { String::new() };
+                let kind = if is_complete { text("content-type") } else { String::new() };
                 (parts.status, kind, text("location"), bytes)
             })
             .await
         });
-        answered.expect("the request timed out")
+        response.expect("the request timed out")
     }
 
-    fn judge(&mut self, request: Request<Full<Bytes>>, data: &[u8]) {
+    fn check(&mut self, request: Request<Full<Bytes>>, data: &[u8]) {
         let target = request.uri().to_string();
-        let (status, kind, location, body) = self.answer(request);
+        let (status, kind, location, body) = self.send(request);
         if kind == "application/json" && !body.is_empty() {
             assert!(
                 serde_json::from_slice::<Value>(&body).is_ok(),
@@ -197,18 +198,18 @@ impl Cluster {
             );
         }
         if status.is_redirection() {
-            let here = location.starts_with('/') && !location.starts_with("//");
-            assert!(here, "{target} redirects to {location}");
+            let is_same_origin = location.starts_with('/') && !location.starts_with("//");
+            assert!(is_same_origin, "{target} redirects to {location}");
         }
         if status.is_client_error() || status.is_server_error() {
             let text = String::from_utf8_lossy(&body);
             // Config entry errors list one problem per line.
             for line in text.lines().filter(|line| !line.trim().is_empty()) {
-                law::one_line(line, data);
+                invariant::assert_one_line(line, data);
             }
-            let asked = String::from_utf8_lossy(data);
+            let input = String::from_utf8_lossy(data);
             for word in ["panicked", "mismatch", "poisoned"] {
-                assert!(!text.contains(word) || asked.contains(word), "{target}: {status} {text}");
+                assert!(!text.contains(word) || input.contains(word), "{target}: {status} {text}");
             }
         }
     }

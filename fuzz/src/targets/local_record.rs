@@ -3,7 +3,7 @@
 
 use agent::local::records::{RecordKind, rewritten};
 
-use crate::law;
+use crate::invariant;
 
 /// Tokens that the mutator may insert.
 pub const DICTIONARY: &[&str] = &[
@@ -41,7 +41,7 @@ pub fn run(data: &[u8]) {
                 assert!(!name.contains(['/', '\0']) && !name.starts_with(".."), "{name}");
                 assert_eq!(rewritten(kind, &record.content), Ok(record));
             }
-            Err(error) => law::one_line(&error, data),
+            Err(error) => invariant::assert_one_line(&error, data),
         }
     }
 }

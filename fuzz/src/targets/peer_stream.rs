@@ -14,16 +14,16 @@ use state::{Command, Reply, Store};
 use wire::{Message, peerstream::ReplicationMessage};
 
 use super::store;
-use crate::law;
+use crate::invariant;
 
 /// Tokens that the mutator may insert.
 pub const DICTIONARY: &[&str] = super::grpc_message::DICTIONARY;
 
 /// Maximum number of bytes that a link may buffer for its peer.
-const BACKLOG: usize = 256 << 20;
+const MAX_BACKLOG_BYTES: usize = 256 << 20;
 
 /// Event bytes below this value introduce a frame.
-pub const FRAMES: u8 = 200;
+pub const FRAME_TAG_END: u8 = 200;
 
 /// Checks that no frame is sent after the stream ends, buffering is bounded, imports leave local
 /// rows unchanged and sent frames decode. An odd first byte selects the dialer role and an even one
@@ -41,87 +41,89 @@ pub fn run(data: &[u8]) {
             datacenter: "dc1".into(),
         },
     };
-    let mut walk = Walk::new(role);
+    let mut driver = Driver::new(role);
     let mut input = events;
     while let Some((event, rest)) = input.split_first() {
         input = rest;
-        walk.take(*event, &mut input);
+        driver.apply_event(*event, &mut input);
     }
-    walk.commit();
-    walk.send(200);
-    assert_eq!(store::local_rows(&walk.store), walk.ours, "imports modified local rows");
-    let text = format!("{:?}", walk.link.status().last_refusal);
-    law::assert_bounded("a rejection", text.len(), data);
+    driver.commit();
+    driver.send(200);
+    assert_eq!(store::local_rows(&driver.store), driver.local_rows, "imports modified local rows");
+    let text = format!("{:?}", driver.link.status().last_rejection);
+    invariant::assert_bounded("a rejection", text.len(), data);
 }
 
 /// One end of a stream and its state store.
-struct Walk {
+struct Driver {
     link: Link,
     store: Store,
-    ours: state::query::CatalogRows,
+    local_rows: state::query::CatalogRows,
     now: u64,
     writer: ImportWriter,
-    over: bool,
+    ended: bool,
 }
 
-impl Walk {
+impl Driver {
     fn new(role: Role) -> Self {
         let mut store = store::store();
-        let begin = Command::ImportBegin { id: store::ACCEPTOR.into(), peer_id: None };
+        let begin = Command::ImportBegin { id: store::ACCEPTOR_PEERING_ID.into(), peer_id: None };
         let Reply::Index(epoch) = store::apply(&mut store, begin) else { panic!("no epoch") };
         let options =
-            LinkOptions { role, peer_name: store::PEER.into(), partition: "default".into() };
-        let ours = store::local_rows(&store);
+            LinkOptions { role, peer_name: store::PEER_NAME.into(), partition: "default".into() };
+        let local_rows = store::local_rows(&store);
         let link = Link::new(options, 0);
         let writer = ImportWriter::new(ImportWriterOptions {
-            id: store::ACCEPTOR.into(),
+            id: store::ACCEPTOR_PEERING_ID.into(),
             epoch,
             partition: "default".into(),
-            peer_name: store::PEER.into(),
+            peer_name: store::PEER_NAME.into(),
             check_roots: |_| Ok(()),
         });
-        Self { link, store, ours, now: 0, writer, over: false }
+        Self { link, store, local_rows, now: 0, writer, ended: false }
     }
 
-    fn take(&mut self, event: u8, input: &mut &[u8]) {
+    fn apply_event(&mut self, event: u8, input: &mut &[u8]) {
         match event {
-            ..FRAMES => {
+            ..FRAME_TAG_END => {
                 let Some((length, rest)) = input.split_first_chunk() else { return };
                 let length = usize::from(u16::from_be_bytes(*length)).min(rest.len());
                 let (frame, rest) = rest.split_at(length);
                 *input = rest;
                 if let Ok(frame) = ReplicationMessage::decode(frame) {
-                    self.hand(Event::Frame(frame));
+                    self.handle(Event::Frame(frame));
                 }
             }
-            FRAMES..220 => self.hand(Event::ExportsChanged(change(byte(input)))),
+            FRAME_TAG_END..220 => {
+                self.handle(Event::ExportsChanged(exports_changed(next_byte(input))))
+            }
             220..230 => self.commit(),
-            230 => self.hand(Event::LocalDelete),
-            231 => self.hand(Event::PeerEof),
-            232 => self.hand(Event::Timer),
-            233..240 => self.now += u64::from(byte(input)) * 500,
-            240..250 => self.send(usize::from(byte(input))),
-            250.. => self.hand(Event::AskForProof { number: u64::from(byte(input)) + 1 }),
+            230 => self.handle(Event::LocalDelete),
+            231 => self.handle(Event::PeerEof),
+            232 => self.handle(Event::Timer),
+            233..240 => self.now += u64::from(next_byte(input)) * 500,
+            240..250 => self.send(usize::from(next_byte(input))),
+            250.. => self.handle(Event::RequestProof { number: u64::from(next_byte(input)) + 1 }),
         }
     }
 
-    fn hand(&mut self, event: Event) {
+    fn handle(&mut self, event: Event) {
         self.link.handle(event, self.now);
         while let Some(effect) = self.link.poll_effect() {
             match effect {
-                Effect::Import(ticket, request) => self.writer.take(ticket, request),
+                Effect::Import(ticket, request) => self.writer.enqueue(ticket, request),
                 Effect::Fail { message, .. } => {
                     assert!(!message.is_empty() && message.len() < 2_000, "{message}");
-                    self.over = true;
+                    self.ended = true;
                 }
-                Effect::Ended => self.over = true,
+                Effect::Ended => self.ended = true,
                 Effect::Terminated | Effect::HalfClose => {}
             }
         }
-        assert!(self.link.backlog_bytes() <= BACKLOG);
+        assert!(self.link.backlog_bytes() <= MAX_BACKLOG_BYTES);
         assert!(self.link.status().unacknowledged <= 32);
         assert!(
-            !self.over || self.link.next_timeout().is_none(),
+            !self.ended || self.link.next_timeout().is_none(),
             "no timer may be pending after the stream ends"
         );
     }
@@ -132,12 +134,12 @@ impl Walk {
             match step {
                 ImportStep::Write(attempt) => {
                     let result = match store::apply(&mut self.store, attempt.command) {
-                        Reply::Refused(refusal) => Err(refusal.into()),
+                        Reply::Rejected(error) => Err(error.into()),
                         _ => Ok(()),
                     };
-                    self.writer.written(result, &self.store);
+                    self.writer.on_write_result(result, &self.store);
                 }
-                ImportStep::Tell(event) => self.hand(event),
+                ImportStep::Notify(event) => self.handle(event),
                 ImportStep::End { message, .. } => {
                     panic!("the import writer failed on a healthy store: {message}")
                 }
@@ -151,28 +153,28 @@ impl Walk {
             store: Arc::new(self.store.clone()),
             datacenter: &"dc1".into(),
             partition: "default",
-            peer_name: store::PEER,
+            peer_name: store::PEER_NAME,
             connect: true,
-            held_back: false,
+            suspended: false,
             server_addresses: |_| vec!["192.0.2.1:8503".to_owned()],
         };
         for _ in 0..count {
             let Some(frame) = self.link.poll_transmit(self.now, &exports) else { return };
-            assert!(!self.over, "a frame was sent after the stream ended");
+            assert!(!self.ended, "a frame was sent after the stream ended");
             let bytes = frame.encode_to_vec();
             assert_eq!(ReplicationMessage::decode(bytes.as_slice()), Ok(frame));
         }
     }
 }
 
-fn byte(input: &mut &[u8]) -> u8 {
-    let Some((byte, rest)) = input.split_first() else { return 0 };
+fn next_byte(input: &mut &[u8]) -> u8 {
+    let Some((next_byte, rest)) = input.split_first() else { return 0 };
     *input = rest;
-    *byte
+    *next_byte
 }
 
 /// Builds an export change notification with one flag per bit.
-fn change(bits: u8) -> ExportsChanged {
+fn exports_changed(bits: u8) -> ExportsChanged {
     let bit = |number: u8| bits & 1 << number != 0;
     let names = [("web", 0), ("db", 1), ("nobody", 2)];
     let names: BTreeSet<Str> =
@@ -180,11 +182,11 @@ fn change(bits: u8) -> ExportsChanged {
     ExportsChanged {
         index: u64::from(bits),
         list: bit(3),
-        relisted: if bit(7) { names.clone() } else { BTreeSet::new() },
+        list_names: if bit(7) { names.clone() } else { BTreeSet::new() },
         names,
         gateways: bit(4),
         bundle: bit(5),
-        regrouped: Default::default(),
+        membership_changed: Default::default(),
         addresses: bit(6),
     }
 }

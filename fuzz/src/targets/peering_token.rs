@@ -3,7 +3,7 @@
 use base64::{Engine, engine::general_purpose::STANDARD};
 use model::PeeringToken;
 
-use crate::law;
+use crate::invariant;
 
 /// Tokens that the mutator may insert.
 pub const DICTIONARY: &[&str] = &[
@@ -29,37 +29,37 @@ pub const DICTIONARY: &[&str] = &[
 /// # Panics
 /// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
-    if let Some(text) = law::text(data) {
-        judge(text, data);
+    if let Some(text) = invariant::as_utf8(data) {
+        check_token(text, data);
     }
-    judge(&STANDARD.encode(data), data);
+    check_token(&STANDARD.encode(data), data);
 }
 
-fn judge(text: &str, data: &[u8]) {
+fn check_token(text: &str, data: &[u8]) {
     let token = match PeeringToken::decode(text) {
         Ok(token) => token,
-        Err(error) => return law::one_line(&error.to_string(), data),
+        Err(error) => return invariant::assert_one_line(&error.to_string(), data),
     };
-    let mut again = PeeringToken::decode(&token.encode()).expect("a re-encoded token decodes");
+    let mut decoded = PeeringToken::decode(&token.encode()).expect("a re-encoded token decodes");
     // Consul 1.13 tokens have no `Remote` field, but we always encode one.
     if token.remote.is_none() {
-        assert_eq!(again.remote.take(), Some(Default::default()));
+        assert_eq!(decoded.remote.take(), Some(Default::default()));
     }
-    assert_eq!(again, token);
+    assert_eq!(decoded, token);
     let secret = token.establishment_secret.expose();
     let public = [&token.server_name, &token.peer_id];
-    let told = |shown: &str| {
+    let leaks_secret = |output: &str| {
         let elsewhere = public.iter().any(|text| text.contains(secret.as_str()))
             || token.dial_addresses().iter().any(|text| text.contains(secret.as_str()));
-        secret.len() >= 12 && !elsewhere && shown.contains(secret.as_str())
+        secret.len() >= 12 && !elsewhere && output.contains(secret.as_str())
     };
     if let Err(error) = token.validate() {
-        law::one_line(&error.to_string(), data);
-        assert!(!told(&error.to_string()), "an error leaks the secret");
+        invariant::assert_one_line(&error.to_string(), data);
+        assert!(!leaks_secret(&error.to_string()), "an error leaks the secret");
     }
-    let ca_shows_it = token.ca.iter().any(|pem| pem.contains(secret.as_str()));
+    let ca_contains_secret = token.ca.iter().any(|pem| pem.contains(secret.as_str()));
     assert!(
-        ca_shows_it || !told(&format!("{:?}", token.establishment_secret)),
+        ca_contains_secret || !leaks_secret(&format!("{:?}", token.establishment_secret)),
         "Debug leaks the secret"
     );
 }

@@ -3,7 +3,7 @@
 use agent::checks::redirect_target;
 use http::Uri;
 
-use crate::law;
+use crate::invariant;
 
 /// Tokens that the mutator may insert.
 pub const DICTIONARY: &[&str] = &[
@@ -27,9 +27,9 @@ pub const DICTIONARY: &[&str] = &[
 /// # Panics
 /// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
-    let Some(text) = law::text(data) else { return };
+    let Some(text) = invariant::as_utf8(data) else { return };
     let base = Uri::from_static("http://a.example:81/one/two?q=1");
     let Some(target) = redirect_target(&base, text) else { return };
     assert!(target.scheme().is_some() && target.host().is_some(), "{target}");
-    law::assert_bounded("a target", target.to_string().len(), data);
+    invariant::assert_bounded("a target", target.to_string().len(), data);
 }

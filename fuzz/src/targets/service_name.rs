@@ -2,7 +2,7 @@
 
 use peering::{ServiceName, identity::bare_name};
 
-use crate::law;
+use crate::invariant;
 
 /// Tokens that the mutator may insert.
 pub const DICTIONARY: &[&str] = &["/", "default", "default/default/web", "web", "-sidecar-proxy"];
@@ -12,7 +12,7 @@ pub const DICTIONARY: &[&str] = &["/", "default", "default/default/web", "web", 
 /// # Panics
 /// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
-    let Some(text) = law::text(data) else { return };
+    let Some(text) = invariant::as_utf8(data) else { return };
     for partition in ["", "default", "team"] {
         let name = ServiceName::parse(text, partition);
         assert_eq!(ServiceName::parse(&name.to_string(), &name.partition), name);

@@ -3,7 +3,7 @@
 
 use state::{Archive, Restored, Store};
 
-use crate::law;
+use crate::invariant;
 
 /// Tokens that the mutator may insert.
 pub const DICTIONARY: &[&str] = &[
@@ -36,17 +36,18 @@ pub const DICTIONARY: &[&str] = &[
 /// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
     if let Err(error) = Archive::read(data) {
-        law::one_line(&error.to_string(), data);
+        invariant::assert_one_line(&error.to_string(), data);
     }
     let meta = format!("{{\"Version\":1,\"Size\":{}}}", data.len());
-    let archive = Archive::of(meta.as_bytes(), data.to_vec()).expect("the declared size matches");
+    let archive =
+        Archive::from_parts(meta.as_bytes(), data.to_vec()).expect("the declared size matches");
     let _ = archive.each_record(drop);
     match archive.restored() {
-        Ok(Restored { store, remarks }) => {
-            remarks.iter().for_each(|remark| law::one_line(remark, data));
+        Ok(Restored { store, warnings }) => {
+            warnings.iter().for_each(|remark| invariant::assert_one_line(remark, data));
             let bytes = store.write_snapshot().expect("every store encodes");
             Store::read_snapshot(&bytes).expect("a written snapshot decodes");
         }
-        Err(error) => law::one_line(&error.to_string(), data),
+        Err(error) => invariant::assert_one_line(&error.to_string(), data),
     }
 }

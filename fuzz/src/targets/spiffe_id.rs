@@ -2,7 +2,7 @@
 
 use model::connect::SpiffeId;
 
-use crate::law;
+use crate::invariant;
 
 /// Tokens that the mutator may insert.
 pub const DICTIONARY: &[&str] = &[
@@ -27,16 +27,16 @@ pub const DICTIONARY: &[&str] = &[
 /// # Panics
 /// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
-    let Some(text) = law::text(data) else { return };
+    let Some(text) = invariant::as_utf8(data) else { return };
     let Some(SpiffeId::Service(id)) = SpiffeId::parse(text) else { return };
     let parts = [&id.partition, &id.namespace, &id.datacenter, &id.name];
     assert!(parts.iter().all(|part| !part.is_empty()), "{id:?}");
-    let [partition, namespace, datacenter, name] = parts.map(|part| encoded(part));
+    let [partition, namespace, datacenter, name] = parts.map(|part| percent_encode(part));
     let uri =
         format!("spiffe://{}/ap/{partition}/ns/{namespace}/dc/{datacenter}/svc/{name}", id.host);
     assert_eq!(SpiffeId::parse(&uri), Some(SpiffeId::Service(id)));
 }
 
-fn encoded(part: &str) -> String {
+fn percent_encode(part: &str) -> String {
     part.bytes().map(|byte| format!("%{byte:02x}")).collect()
 }

@@ -15,9 +15,9 @@ const RECORDED: &[u8] =
     include_bytes!("../../../crates/pure/state/tests/data/release-0.1/snapshot.msgpack");
 
 /// ID of the recorded peering for which this store is the acceptor.
-pub(super) const ACCEPTOR: &str = "1b7d6ac2-94b3-4a35-9b34-2a2b2ff9f0c1";
+pub(super) const ACCEPTOR_PEERING_ID: &str = "1b7d6ac2-94b3-4a35-9b34-2a2b2ff9f0c1";
 /// Name of the acceptor peering.
-pub(super) const PEER: &str = "beta";
+pub(super) const PEER_NAME: &str = "beta";
 
 /// Applies a command at the next log index.
 pub(super) fn apply(store: &mut Store, command: Command) -> Reply {
@@ -60,7 +60,7 @@ static STORE: LazyLock<Store> = LazyLock::new(|| {
     ];
     for command in commands.into_iter().chain(many) {
         let command = serde_json::from_value(command).expect("valid command");
-        assert!(!matches!(apply(&mut store, command), Reply::Refused(_)));
+        assert!(!matches!(apply(&mut store, command), Reply::Rejected(_)));
     }
     store
 });

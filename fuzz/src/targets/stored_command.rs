@@ -3,7 +3,7 @@
 use state::{Envelope, Store};
 
 use super::store;
-use crate::law;
+use crate::invariant;
 
 /// Tokens that the mutator may insert.
 pub const DICTIONARY: &[&str] = &[
@@ -52,11 +52,11 @@ pub const DICTIONARY: &[&str] = &[
 pub fn run(data: &[u8]) {
     let envelope = match Envelope::decode(data) {
         Ok(envelope) => envelope,
-        Err(error) => return law::one_line(&error.to_string(), data),
+        Err(error) => return invariant::assert_one_line(&error.to_string(), data),
     };
     let bytes = envelope.encode().expect("every command encodes");
-    let again = Envelope::decode(&bytes).expect("a re-encoded command decodes");
-    assert_eq!(again.encode().as_ref(), Ok(&bytes));
+    let decoded = Envelope::decode(&bytes).expect("a re-encoded command decodes");
+    assert_eq!(decoded.encode().as_ref(), Ok(&bytes));
     let applied = |envelope: &Envelope| {
         let mut store = store::store();
         let reply = store.apply(store.index() + 1, envelope).reply;
@@ -64,9 +64,9 @@ pub fn run(data: &[u8]) {
     };
     let (reply, snapshot) = applied(&envelope);
     assert!(
-        applied(&again) == (reply, snapshot.clone()),
+        applied(&decoded) == (reply, snapshot.clone()),
         "applying the command is not deterministic"
     );
-    let read = Store::read_snapshot(&snapshot).expect("a written snapshot decodes");
-    assert!(read.write_snapshot() == Ok(snapshot), "the snapshot does not round-trip");
+    let restored = Store::read_snapshot(&snapshot).expect("a written snapshot decodes");
+    assert!(restored.write_snapshot() == Ok(snapshot), "the snapshot does not round-trip");
 }

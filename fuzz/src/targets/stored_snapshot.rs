@@ -3,7 +3,7 @@
 use state::{Store, query};
 
 use super::store;
-use crate::law;
+use crate::invariant;
 
 /// Tokens that the mutator may insert.
 pub const DICTIONARY: &[&str] = &[
@@ -36,11 +36,11 @@ pub const DICTIONARY: &[&str] = &[
 pub fn run(data: &[u8]) {
     let store = match Store::read_snapshot(data) {
         Ok(store) => store,
-        Err(error) => return law::one_line(&error.to_string(), data),
+        Err(error) => return invariant::assert_one_line(&error.to_string(), data),
     };
     let bytes = store.write_snapshot().expect("every store encodes");
-    let again = Store::read_snapshot(&bytes).expect("a written snapshot decodes");
-    assert!(again.write_snapshot() == Ok(bytes), "the snapshot does not round-trip");
+    let decoded = Store::read_snapshot(&bytes).expect("a written snapshot decodes");
+    assert!(decoded.write_snapshot() == Ok(bytes), "the snapshot does not round-trip");
     let _ = store::local_rows(&store);
     let _ = (store.usage(), store.ca_state(), store.all_peerings());
     store.query_tracked(&query::PartitionList);

@@ -8,7 +8,7 @@ use super::tally::Counts;
 
 /// Measurements for one minute of churn, or for the final partial minute.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Minute {
+pub struct MinuteStats {
     /// Time since the churn started.
     pub end: Duration,
     /// Resource usage of each server.
@@ -17,7 +17,7 @@ pub struct Minute {
     pub counts: Counts,
 }
 
-pub(super) const HEAD: &str = concat!(
+pub(super) const TABLE_HEADER: &str = concat!(
     "         left                                      right                                     both\n",
     "   time    RSS  anon  fds tasks thr   log  data    RSS  anon  fds tasks thr   log  data",
     "  writes   reads   cuts peerings errors  proof\n",
@@ -25,7 +25,7 @@ pub(super) const HEAD: &str = concat!(
     "                                             s",
 );
 
-impl fmt::Display for Minute {
+impl fmt::Display for MinuteStats {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let seconds = self.end.as_secs();
         write!(f, "{:>4}:{:02}", seconds / 60, seconds % 60)?;
@@ -62,13 +62,16 @@ mod tests {
             ..Sample::default()
         };
         let counts = Counts { writes: 11, errors: 2, ..Counts::default() };
-        let minute = Minute { end: Duration::from_secs(61), sides: [side; 2], counts };
+        let minute = MinuteStats { end: Duration::from_secs(61), sides: [side; 2], counts };
         let line = minute.to_string();
         let words: Vec<&str> = line.split_whitespace().collect();
         let side = ["3.0", "0.0", "7", "8", "9", "0.0", "0.0"];
         assert_eq!(words[0], "1:01");
         assert_eq!((&words[1..8], &words[8..15]), (&side[..], &side[..]));
         assert_eq!(words[15..], ["11", "0", "0", "0", "2", "1.5"]);
-        assert!(HEAD.lines().all(|head| head.chars().count() <= line.chars().count()), "{line}");
+        assert!(
+            TABLE_HEADER.lines().all(|head| head.chars().count() <= line.chars().count()),
+            "{line}"
+        );
     }
 }

@@ -5,20 +5,20 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::churn::Work;
-use super::crew::Crew;
-use super::equal::see_equal;
-use super::minute::{HEAD, Minute};
-use super::report::{After, Report};
+use super::churn::Workload;
+use super::convergence::wait_for_convergence;
+use super::minute::{MinuteStats, TABLE_HEADER};
+use super::report::{FinalState, Report};
 use super::sample::Sample;
-use super::settle::{at_rest, back_to, kinds};
+use super::settle::{describe_open_files, wait_for_baseline, wait_until_idle};
 use super::side::{self, Settings, Side};
 use super::tally::{Counts, Tally};
+use super::worker_pool::WorkerPool;
 use crate::agent::Agent;
 use crate::log;
 use crate::scratch::Scratch;
 
-const PACE: Duration = Duration::from_secs(2);
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(2);
 const MINUTE: Duration = Duration::from_secs(60);
 
 /// The two peered servers.
@@ -33,16 +33,16 @@ struct Pair {
 pub fn run(settings: &Settings, out: &mut dyn Write) -> Result<Report, String> {
     let pair = Pair::start(settings)?;
     let mut report = Report { seed: settings.seed, ..Report::default() };
-    see_equal(pair.both())?;
-    for (side, rest) in report.before.iter_mut().enumerate() {
-        *rest = at_rest(&pair.sides[side], pair.agents[side].process.id())?;
+    wait_for_convergence(pair.both())?;
+    for (side, usage) in report.before.iter_mut().enumerate() {
+        *usage = wait_until_idle(&pair.sides[side], pair.agents[side].process.id())?;
     }
     let tally = Arc::new(Tally::default());
-    let crew = Crew::start(&pair.sides, settings.seed, &tally);
-    let keys = crew.keys.clone();
-    let watched = pair.watch(settings, &tally, &mut report, out);
-    let workers = crew.finish()?;
-    let before = watched?;
+    let pool = WorkerPool::start(&pair.sides, settings.seed, &tally);
+    let keys = pool.keys.clone();
+    let sampled = pair.collect_samples(settings, &tally, &mut report, out);
+    let workers = pool.finish()?;
+    let before = sampled?;
     if let Some(last) = report.minutes.last_mut() {
         // Recount after the workers stop to include operations that finished late. On a slow
         // machine that may be all of them.
@@ -50,24 +50,24 @@ pub fn run(settings: &Settings, out: &mut dyn Write) -> Result<Report, String> {
     }
     report.errors = tally.errors();
     if !settings.stop.is_set() {
-        say(
+        print_line(
             out,
             "churn finished; comparing clusters, cleaning up and waiting for the servers to go \
              idle",
         )?;
-        let mut after = After::default();
-        after.unequal.extend(see_equal(pair.both()).err());
+        let mut after = FinalState::default();
+        after.differences.extend(wait_for_convergence(pair.both()).err());
         for keys in &keys {
             after.lost.extend(keys.losses()?.iter().map(ToString::to_string));
         }
-        pair.clear(workers, &mut after)?;
-        pair.rest(&report, &mut after)?;
+        pair.clean_up(workers, &mut after)?;
+        pair.measure_idle_usage(&report, &mut after)?;
         report.after = Some(after);
     }
     report.panics = pair.panics();
     if report.verdict().is_err() && !settings.stop.is_set() {
-        pair.scratch.leave_folder().map_err(|e| format!("cannot preserve the directory: {e}"))?;
-        say(out, &format!("data and logs are in {}", pair.scratch.folder().display()))?;
+        pair.scratch.keep_dir().map_err(|e| format!("cannot preserve the directory: {e}"))?;
+        print_line(out, &format!("data and logs are in {}", pair.scratch.dir().display()))?;
     }
     Ok(report)
 }
@@ -87,41 +87,42 @@ impl Pair {
         [(&self.agents[0], &self.sides[0]), (&self.agents[1], &self.sides[1])]
     }
 
-    fn data(&self, side: usize) -> PathBuf {
+    fn data_dir(&self, side: usize) -> PathBuf {
         self.scratch.path(&format!("{}-data", self.sides[side].node))
     }
 
     /// Samples until the time is up or the run is stopped. Returns the counts as of the start of
     /// the last row.
-    fn watch(
+    fn collect_samples(
         &self,
         settings: &Settings,
         tally: &Tally,
         report: &mut Report,
         out: &mut dyn Write,
     ) -> Result<Counts, String> {
-        say(out, HEAD)?;
+        print_line(out, TABLE_HEADER)?;
         let start = Instant::now();
         let (mut samples, mut before) = ([Vec::new(), Vec::new()], Counts::default());
         loop {
-            let left = settings.span.saturating_sub(start.elapsed());
-            let goes_on = settings.stop.pause(PACE.min(left)) && start.elapsed() < settings.span;
+            let remaining = settings.duration.saturating_sub(start.elapsed());
+            let running = settings.stop.pause(SAMPLE_INTERVAL.min(remaining))
+                && start.elapsed() < settings.duration;
             for (side, taken) in samples.iter_mut().enumerate() {
                 let id = self.agents[side].process.id();
-                let sample = Sample::take(&self.sides[side], id, &self.data(side));
+                let sample = Sample::take(&self.sides[side], id, &self.data_dir(side));
                 match sample {
                     Ok(sample) => taken.push(sample),
-                    Err(why) => tally.error("samples", &why),
+                    Err(error) => tally.error("samples", &error),
                 }
             }
             let minutes = report.minutes.len() as u32;
-            if !goes_on || start.elapsed() >= MINUTE * (minutes + 1) {
+            if !running || start.elapsed() >= MINUTE * (minutes + 1) {
                 let now = tally.counts();
-                let sides = [Sample::of_many(&samples[0]), Sample::of_many(&samples[1])];
-                let minute = Minute { end: start.elapsed(), sides, counts: now.since(before) };
-                say(out, &minute.to_string())?;
+                let sides = [Sample::aggregate(&samples[0]), Sample::aggregate(&samples[1])];
+                let minute = MinuteStats { end: start.elapsed(), sides, counts: now.since(before) };
+                print_line(out, &minute.to_string())?;
                 report.minutes.push(minute);
-                if !goes_on {
+                if !running {
                     return Ok(before);
                 }
                 before = now;
@@ -131,20 +132,30 @@ impl Pair {
     }
 
     /// Removes the churn's data and checks that both sides converge again.
-    fn clear(&self, workers: Vec<Box<dyn Work>>, after: &mut After) -> Result<(), String> {
+    fn clean_up(
+        &self,
+        workers: Vec<Box<dyn Workload>>,
+        after: &mut FinalState,
+    ) -> Result<(), String> {
         for mut worker in workers {
-            worker.clear().map_err(|why| format!("cannot clean up {}: {why}", worker.name()))?;
+            worker
+                .clean_up()
+                .map_err(|error| format!("cannot clean up {}: {error}", worker.name()))?;
         }
-        after.unequal.extend(see_equal(self.both()).err());
+        after.differences.extend(wait_for_convergence(self.both()).err());
         Ok(())
     }
 
-    fn rest(&self, report: &Report, after: &mut After) -> Result<(), String> {
+    fn measure_idle_usage(&self, report: &Report, after: &mut FinalState) -> Result<(), String> {
         for (side, before) in report.before.into_iter().enumerate() {
             let id = self.agents[side].process.id();
-            after.rest[side] = back_to(before, &self.sides[side], id)?;
-            if after.rest[side].files > before.files {
-                after.open.push(format!("{}: open files: {}", self.sides[side].node, kinds(id)));
+            after.idle[side] = wait_for_baseline(before, &self.sides[side], id)?;
+            if after.idle[side].files > before.files {
+                after.leaked_files.push(format!(
+                    "{}: open files: {}",
+                    self.sides[side].node,
+                    describe_open_files(id)
+                ));
             }
         }
         Ok(())
@@ -156,6 +167,6 @@ impl Pair {
     }
 }
 
-fn say(out: &mut dyn Write, line: &str) -> Result<(), String> {
+fn print_line(out: &mut dyn Write, line: &str) -> Result<(), String> {
     writeln!(out, "{line}").and_then(|()| out.flush()).map_err(|e| format!("cannot print: {e}"))
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use super::side::Side;
 use crate::http;
-use crate::scratch::bytes_below;
+use crate::scratch::dir_size;
 
 /// Resource usage of one server at one point in time.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -33,19 +33,20 @@ impl Sample {
     pub(super) fn take(side: &Side, pid: u32, data: &Path) -> Result<Self, String> {
         let path = format!("/proc/{pid}/status");
         let status = std::fs::read_to_string(&path).map_err(|e| format!("{path}: {e}"))?;
-        let of = |name| field(&status, name).ok_or_else(|| format!("{path} has no field {name}"));
+        let status_field =
+            |name| field(&status, name).ok_or_else(|| format!("{path} has no field {name}"));
         let failed = |e: io::Error| format!("{}: {e}", data.display());
         let path = format!("/v1/peering/{}", side.peer);
         let peering = http::request(side.http, "GET", &path, "")?;
         let age = peering.header("X-Consul-Peer-Age-Ms").and_then(|age| age.parse().ok());
         Ok(Self {
-            resident: of("VmRSS:")?.saturating_mul(1024),
-            anonymous: of("RssAnon:")?.saturating_mul(1024),
-            threads: of("Threads:")?,
+            resident: status_field("VmRSS:")?.saturating_mul(1024),
+            anonymous: status_field("RssAnon:")?.saturating_mul(1024),
+            threads: status_field("Threads:")?,
             files: files(pid)?,
             tasks: tasks(side)?,
             log: log_bytes(&data.join("raft")).map_err(failed)?,
-            data: bytes_below(data).map_err(failed)?,
+            data: dir_size(data).map_err(failed)?,
             age: age.ok_or("the permanent peering has no freshness proof")?,
             inactive: (peering.json()["State"] != "ACTIVE").into(),
         })
@@ -53,16 +54,16 @@ impl Sample {
 
     /// Aggregates samples: the median for memory, the maximum for counts and the latest value for
     /// disk usage.
-    pub(super) fn of_many(samples: &[Self]) -> Self {
+    pub(super) fn aggregate(samples: &[Self]) -> Self {
         let last = samples.last().copied().unwrap_or_default();
-        let most = |of: fn(&Self) -> u64| samples.iter().map(of).max().unwrap_or_default();
+        let max = |metric: fn(&Self) -> u64| samples.iter().map(metric).max().unwrap_or_default();
         Self {
             resident: median(samples.iter().map(|sample| sample.resident)),
             anonymous: median(samples.iter().map(|sample| sample.anonymous)),
-            files: most(|sample| sample.files),
-            threads: most(|sample| sample.threads),
-            tasks: most(|sample| sample.tasks),
-            age: most(|sample| sample.age),
+            files: max(|sample| sample.files),
+            threads: max(|sample| sample.threads),
+            tasks: max(|sample| sample.tasks),
+            age: max(|sample| sample.age),
             inactive: samples.iter().map(|sample| sample.inactive).sum(),
             ..last
         }
@@ -97,7 +98,7 @@ pub(super) fn files(pid: u32) -> Result<u64, String> {
 
 /// Returns the server's live task count, including the task that serves this request.
 pub(super) fn tasks(side: &Side) -> Result<u64, String> {
-    let metrics = side.ask("GET", "/v1/agent/metrics", "")?;
+    let metrics = side.request_json("GET", "/v1/agent/metrics", "")?;
     let gauges = metrics["Gauges"].as_array().map(Vec::as_slice).unwrap_or_default();
     let gauge = gauges.iter().find(|gauge| {
         gauge["Name"].as_str().is_some_and(|name| name.ends_with(".runtime.num_goroutines"))
@@ -121,8 +122,8 @@ mod tests {
     fn aggregates_median_memory_and_maximum_counts() {
         let sample = |resident, files, log| Sample { resident, files, log, ..Sample::default() };
         let many = [sample(5, 9, 1), sample(90, 3, 2), sample(7, 4, 3)];
-        assert_eq!(Sample::of_many(&many), sample(7, 9, 3));
-        assert_eq!(Sample::of_many(&[]), Sample::default());
+        assert_eq!(Sample::aggregate(&many), sample(7, 9, 3));
+        assert_eq!(Sample::aggregate(&[]), Sample::default());
     }
 
     #[test]

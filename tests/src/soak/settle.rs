@@ -2,37 +2,45 @@
 
 use std::collections::BTreeMap;
 
-use super::report::Rest;
+use super::report::IdleUsage;
 use super::sample::{files, tasks};
 use super::side::Side;
-use crate::poll::{self, PATIENCE};
+use crate::poll::{self, WAIT_TIMEOUT};
 
 /// Number of consecutive identical samples after which a server counts as idle.
-const LOOKS: u32 = 20;
+const STABLE_SAMPLES: u32 = 20;
 
 /// Waits until the descriptor and task counts are stable.
-pub(super) fn at_rest(side: &Side, pid: u32) -> Result<Rest, String> {
-    let mut last = look(side, pid)?;
-    let mut same = 0;
-    poll::until(PATIENCE, || {
-        let now = look(side, pid)?;
-        same = if now == last { same + 1 } else { 0 };
+pub(super) fn wait_until_idle(side: &Side, pid: u32) -> Result<IdleUsage, String> {
+    let mut last = current_usage(side, pid)?;
+    let mut unchanged = 0;
+    poll::until(WAIT_TIMEOUT, || {
+        let now = current_usage(side, pid)?;
+        unchanged = if now == last { unchanged + 1 } else { 0 };
         last = now;
-        if same >= LOOKS { Ok(now) } else { Err(format!("{} did not become idle", side.node)) }
+        if unchanged >= STABLE_SAMPLES {
+            Ok(now)
+        } else {
+            Err(format!("{} did not become idle", side.node))
+        }
     })
 }
 
 /// Waits until usage is no higher than `before`. On timeout, returns the last usage observed.
-pub(super) fn back_to(before: Rest, side: &Side, pid: u32) -> Result<Rest, String> {
-    let outcome = poll::until(PATIENCE, || {
-        let now = look(side, pid).map_err(Err)?;
+pub(super) fn wait_for_baseline(
+    before: IdleUsage,
+    side: &Side,
+    pid: u32,
+) -> Result<IdleUsage, String> {
+    let outcome = poll::until(WAIT_TIMEOUT, || {
+        let now = current_usage(side, pid).map_err(Err)?;
         if now.files <= before.files && now.tasks <= before.tasks { Ok(now) } else { Err(Ok(now)) }
     });
-    outcome.or_else(|left| left)
+    outcome.or_else(|last| last)
 }
 
 /// Summarizes a process's open file descriptors by kind.
-pub(super) fn kinds(pid: u32) -> String {
+pub(super) fn describe_open_files(pid: u32) -> String {
     let mut kinds: BTreeMap<String, u64> = BTreeMap::new();
     let entries = std::fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
     for target in entries.filter_map(|entry| std::fs::read_link(entry.path()).ok()) {
@@ -44,6 +52,6 @@ pub(super) fn kinds(pid: u32) -> String {
     kinds.join(", ")
 }
 
-fn look(side: &Side, pid: u32) -> Result<Rest, String> {
-    Ok(Rest { files: files(pid)?, tasks: tasks(side)? })
+fn current_usage(side: &Side, pid: u32) -> Result<IdleUsage, String> {
+    Ok(IdleUsage { files: files(pid)?, tasks: tasks(side)? })
 }

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::stop::Stop;
-use crate::agent::{Agent, Plan};
-use crate::poll::{self, PATIENCE};
+use super::stop::StopSignal;
+use crate::agent::{Agent, AgentSpec};
+use crate::poll::{self, WAIT_TIMEOUT};
 use crate::scratch::Scratch;
 use crate::{http, ports};
 
@@ -20,11 +20,11 @@ pub(super) const BASE: (u64, u64) = (20, 3);
 pub struct Settings {
     pub binary: PathBuf,
     /// Duration of the churn.
-    pub span: Duration,
+    pub duration: Duration,
     /// Seed for the workloads. It fixes each worker's operations but not their interleaving.
     pub seed: u64,
     /// Ends the run early.
-    pub stop: Stop,
+    pub stop: StopSignal,
 }
 
 /// Ports and peering names through which workers access one cluster.
@@ -34,7 +34,7 @@ pub(super) struct Side {
     /// Local name of the permanent peering.
     pub(super) peer: &'static str,
     /// Local name of the peering that is repeatedly created and deleted.
-    pub(super) second: &'static str,
+    pub(super) second_peer: &'static str,
     pub(super) http: u16,
     pub(super) dns: u16,
     pub(super) grpc_tls: u16,
@@ -46,32 +46,37 @@ const NAMES: [[&str; 3]; 2] = [["left", "right", "right-again"], ["right", "left
 /// Starts both servers and waits for leadership and CA initialization.
 pub(super) fn start(scratch: &Scratch, settings: &Settings) -> Result<[(Agent, Side); 2], String> {
     let mut started = Vec::new();
-    for [node, peer, second] in NAMES {
-        let mut plan = Plan::new(&settings.binary, node, &format!("dc-{node}"));
-        let (http, grpc_tls, dns) = (plan.http, plan.grpc_tls, ports::one());
+    for [node, peer, second_peer] in NAMES {
+        let mut plan = AgentSpec::new(&settings.binary, node, &format!("dc-{node}"));
+        let (http, grpc_tls, dns) = (plan.http, plan.grpc_tls, ports::free_port());
         plan.dns = Some(dns);
         let agent = Agent::start(scratch, plan)?;
-        agent.await_json("/v1/connect/ca/roots", PATIENCE, "there is a root", |roots| {
+        agent.await_json("/v1/connect/ca/roots", WAIT_TIMEOUT, "there is a root", |roots| {
             roots["Roots"][0]["Active"] == true
         })?;
-        started.push((agent, Side { node, peer, second, http, dns, grpc_tls }));
+        started.push((agent, Side { node, peer, second_peer, http, dns, grpc_tls }));
     }
     <[(Agent, Side); 2]>::try_from(started).map_err(|_| "expected two clusters".to_owned())
 }
 
 impl Side {
     /// Sends a request and returns its JSON body. Any status other than 200 is an error.
-    pub(super) fn ask(&self, method: &str, path: &str, body: &str) -> Result<Value, String> {
-        let answer = http::request(self.http, method, path, body)?;
-        match answer.status {
-            200 => Ok(answer.json()),
-            status => Err(format!("{method} {path}: {status} {}", answer.body.trim())),
+    pub(super) fn request_json(
+        &self,
+        method: &str,
+        path: &str,
+        body: &str,
+    ) -> Result<Value, String> {
+        let response = http::request(self.http, method, path, body)?;
+        match response.status {
+            200 => Ok(response.json()),
+            status => Err(format!("{method} {path}: {status} {}", response.body.trim())),
         }
     }
 
     /// Sends a JSON `PUT` that must return 200.
     pub(super) fn put(&self, path: &str, body: &Value) -> Result<(), String> {
-        self.ask("PUT", path, &body.to_string()).map(drop)
+        self.request_json("PUT", path, &body.to_string()).map(drop)
     }
 
     /// Registers and exports the permanent services.
@@ -96,8 +101,10 @@ impl Side {
     pub(super) fn export(&self, services: &[(String, bool)]) -> Result<(), String> {
         let services: Vec<Value> = services
             .iter()
-            .map(|(name, second)| {
-                let peers = [self.peer, self.second].into_iter().take(1 + usize::from(*second));
+            .map(|(name, to_second_peer)| {
+                let peers = [self.peer, self.second_peer]
+                    .into_iter()
+                    .take(1 + usize::from(*to_second_peer));
                 let consumers: Vec<Value> = peers.map(|peer| json!({ "Peer": peer })).collect();
                 json!({ "Name": name, "Consumers": consumers })
             })
@@ -108,9 +115,12 @@ impl Side {
 
     /// Generates a peering token for `peer`.
     pub(super) fn token(&self, peer: &str) -> Result<String, String> {
-        let answer =
-            self.ask("POST", "/v1/peering/token", &json!({ "PeerName": peer }).to_string())?;
-        answer["PeeringToken"]
+        let response = self.request_json(
+            "POST",
+            "/v1/peering/token",
+            &json!({ "PeerName": peer }).to_string(),
+        )?;
+        response["PeeringToken"]
             .as_str()
             .map(str::to_owned)
             .ok_or_else(|| "the token response contains no PeeringToken".to_owned())
@@ -119,13 +129,13 @@ impl Side {
     /// Establishes a peering with a token from the other cluster.
     pub(super) fn establish(&self, peer: &str, token: &str) -> Result<(), String> {
         let body = json!({ "PeerName": peer, "PeeringToken": token });
-        self.ask("POST", "/v1/peering/establish", &body.to_string()).map(drop)
+        self.request_json("POST", "/v1/peering/establish", &body.to_string()).map(drop)
     }
 
     /// Waits until the peering is active.
-    pub(super) fn see_active(&self, peer: &str) -> Result<(), String> {
-        poll::until(PATIENCE, || {
-            let row = self.ask("GET", &format!("/v1/peering/{peer}"), "")?;
+    pub(super) fn wait_for_active(&self, peer: &str) -> Result<(), String> {
+        poll::until(WAIT_TIMEOUT, || {
+            let row = self.request_json("GET", &format!("/v1/peering/{peer}"), "")?;
             if row["State"] == "ACTIVE" {
                 Ok(())
             } else {
@@ -135,12 +145,12 @@ impl Side {
     }
 
     /// Waits until there is no peering of this name.
-    pub(super) fn see_gone(&self, peer: &str) -> Result<(), String> {
-        poll::until(PATIENCE, || {
-            let answer = http::request(self.http, "GET", &format!("/v1/peering/{peer}"), "")?;
-            match answer.status {
+    pub(super) fn wait_for_deleted(&self, peer: &str) -> Result<(), String> {
+        poll::until(WAIT_TIMEOUT, || {
+            let response = http::request(self.http, "GET", &format!("/v1/peering/{peer}"), "")?;
+            match response.status {
                 404 => Ok(()),
-                _ => Err(format!("peering {peer} still exists: {}", answer.json()["State"])),
+                _ => Err(format!("peering {peer} still exists: {}", response.json()["State"])),
             }
         })
     }
@@ -148,8 +158,8 @@ impl Side {
 
 /// Peers the two clusters: the first generates the token and the second dials.
 pub(super) fn connect(sides: &[Side; 2]) -> Result<(), String> {
-    let [generator, dialer] = sides;
+    let [acceptor, dialer] = sides;
     // The peering service may not be ready yet, so retry with a new token each time.
-    poll::until(PATIENCE, || dialer.establish(dialer.peer, &generator.token(generator.peer)?))?;
-    sides.iter().try_for_each(|side| side.see_active(side.peer))
+    poll::until(WAIT_TIMEOUT, || dialer.establish(dialer.peer, &acceptor.token(acceptor.peer)?))?;
+    sides.iter().try_for_each(|side| side.wait_for_active(side.peer))
 }

@@ -5,45 +5,45 @@ use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 /// Polling interval for the flag, since a signal handler cannot notify the condition variable.
-const LOOK: Duration = Duration::from_millis(200);
+const FLAG_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Cloneable handle through which any thread can stop the run.
 #[derive(Debug, Clone, Default)]
-pub struct Stop {
-    told: Arc<(Mutex<bool>, Condvar)>,
+pub struct StopSignal {
+    stopped: Arc<(Mutex<bool>, Condvar)>,
     flag: Arc<AtomicBool>,
 }
 
-impl Stop {
+impl StopSignal {
     /// Creates a signal that also fires when `flag` is set, such as by an OS signal handler.
-    pub fn at(flag: Arc<AtomicBool>) -> Self {
+    pub fn with_flag(flag: Arc<AtomicBool>) -> Self {
         Self { flag, ..Self::default() }
     }
 
     /// Stops the run.
     pub fn set(&self) {
-        let (told, news) = &*self.told;
-        *told.lock().unwrap_or_else(PoisonError::into_inner) = true;
-        news.notify_all();
+        let (stopped, condvar) = &*self.stopped;
+        *stopped.lock().unwrap_or_else(PoisonError::into_inner) = true;
+        condvar.notify_all();
     }
 
     /// Returns `true` if the run was stopped.
     pub fn is_set(&self) -> bool {
-        *self.told.0.lock().unwrap_or_else(PoisonError::into_inner) || self.is_flagged()
+        *self.stopped.0.lock().unwrap_or_else(PoisonError::into_inner) || self.is_flagged()
     }
 
     /// Sleeps for the given duration. Returns `false` as soon as the run is stopped.
-    pub(super) fn pause(&self, span: Duration) -> bool {
-        let deadline = Instant::now() + span;
-        let (told, news) = &*self.told;
-        let mut told = told.lock().unwrap_or_else(PoisonError::into_inner);
-        while !*told && !self.is_flagged() {
-            let left = deadline.saturating_duration_since(Instant::now());
-            if left.is_zero() {
+    pub(super) fn pause(&self, duration: Duration) -> bool {
+        let deadline = Instant::now() + duration;
+        let (stopped, condvar) = &*self.stopped;
+        let mut stopped = stopped.lock().unwrap_or_else(PoisonError::into_inner);
+        while !*stopped && !self.is_flagged() {
+            let remaining = deadline.saturating_duration_since(Instant::now());
+            if remaining.is_zero() {
                 return true;
             }
-            let waited = news.wait_timeout(told, left.min(LOOK));
-            told = waited.unwrap_or_else(PoisonError::into_inner).0;
+            let waited = condvar.wait_timeout(stopped, remaining.min(FLAG_POLL_INTERVAL));
+            stopped = waited.unwrap_or_else(PoisonError::into_inner).0;
         }
         false
     }
@@ -61,7 +61,7 @@ mod tests {
 
     #[test]
     fn stop_interrupts_pause() {
-        let stop = Stop::default();
+        let stop = StopSignal::default();
         assert!(stop.pause(Duration::from_millis(1)) && !stop.is_set());
         let other = stop.clone();
         let paused = std::thread::spawn(move || other.pause(LONG));
@@ -72,7 +72,7 @@ mod tests {
     #[test]
     fn signal_flag_stops_the_run() {
         let flag = Arc::new(AtomicBool::new(false));
-        let stop = Stop::at(Arc::clone(&flag));
+        let stop = StopSignal::with_flag(Arc::clone(&flag));
         let other = stop.clone();
         let paused = std::thread::spawn(move || other.pause(LONG));
         flag.store(true, Ordering::Relaxed);

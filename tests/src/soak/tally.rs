@@ -5,10 +5,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 
 /// Maximum number of distinct error messages retained. Others only add to the total.
-const KEPT: usize = 20;
+const MAX_DISTINCT_ERRORS: usize = 20;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Count {
+pub(super) enum Counter {
     /// Acknowledged writes.
     Write,
     /// Completed reads.
@@ -24,7 +24,7 @@ pub(super) enum Count {
 pub(super) struct Tally {
     counts: [AtomicU64; 4],
     errors: AtomicU64,
-    kept: Mutex<BTreeMap<String, u64>>,
+    by_message: Mutex<BTreeMap<String, u64>>,
 }
 
 /// A snapshot of the counters.
@@ -56,37 +56,37 @@ impl Counts {
 }
 
 impl Tally {
-    pub(super) fn add(&self, what: Count) {
-        self.counts[what as usize].fetch_add(1, Ordering::Relaxed);
+    pub(super) fn add(&self, counter: Counter) {
+        self.counts[counter as usize].fetch_add(1, Ordering::Relaxed);
     }
 
     /// Records a worker's error.
-    pub(super) fn error(&self, worker: &str, why: &str) {
+    pub(super) fn error(&self, worker: &str, error: &str) {
         self.errors.fetch_add(1, Ordering::Relaxed);
         // Mask digits so that errors differing only in generated names are grouped.
-        let words = why.split(|c: char| c.is_ascii_digit()).collect::<Vec<_>>().join("#");
-        let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
-        let text = format!("{worker}: {}", words.replace("##", "#"));
-        if kept.len() < KEPT || kept.contains_key(&text) {
-            *kept.entry(text).or_default() += 1;
+        let normalized = error.split(|c: char| c.is_ascii_digit()).collect::<Vec<_>>().join("#");
+        let mut by_message = self.by_message.lock().unwrap_or_else(PoisonError::into_inner);
+        let text = format!("{worker}: {}", normalized.replace("##", "#"));
+        if by_message.len() < MAX_DISTINCT_ERRORS || by_message.contains_key(&text) {
+            *by_message.entry(text).or_default() += 1;
         }
     }
 
     /// Returns a snapshot of the counters.
     pub(super) fn counts(&self) -> Counts {
-        let of = |what: Count| self.counts[what as usize].load(Ordering::Relaxed);
+        let load = |counter: Counter| self.counts[counter as usize].load(Ordering::Relaxed);
         Counts {
-            writes: of(Count::Write),
-            reads: of(Count::Read),
-            cuts: of(Count::Cut),
-            peerings: of(Count::Peering),
+            writes: load(Counter::Write),
+            reads: load(Counter::Read),
+            cuts: load(Counter::Cut),
+            peerings: load(Counter::Peering),
             errors: self.errors.load(Ordering::Relaxed),
         }
     }
 
     /// Returns each distinct error with its occurrence count.
     pub(super) fn errors(&self) -> BTreeMap<String, u64> {
-        self.kept.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.by_message.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
 
@@ -97,7 +97,7 @@ mod tests {
     #[test]
     fn groups_errors_that_differ_only_in_numbers() {
         let tally = Tally::default();
-        tally.add(Count::Peering);
+        tally.add(Counter::Peering);
         for number in 0..12 {
             tally.error("keys", &format!("PUT /v1/kv/k-{number}: 500 no"));
         }

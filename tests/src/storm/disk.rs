@@ -7,14 +7,14 @@ use std::path::Path;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Snapshots {
     /// File names of the complete snapshots.
-    pub(super) whole: BTreeSet<String>,
+    pub(super) complete: BTreeSet<String>,
     /// `true` if a snapshot was still being written.
     pub(super) unfinished: bool,
 }
 
 impl Snapshots {
     /// Lists the snapshots under `data`. A missing directory has none.
-    pub(super) fn of(data: &Path) -> Self {
+    pub(super) fn list(data: &Path) -> Self {
         let mut snapshots = Self::default();
         let files = std::fs::read_dir(data.join("raft")).into_iter().flatten().flatten();
         for name in files.map(|file| file.file_name().to_string_lossy().into_owned()) {
@@ -24,7 +24,7 @@ impl Snapshots {
             if name.ends_with(".tmp") {
                 snapshots.unfinished = true;
             } else {
-                snapshots.whole.insert(name);
+                snapshots.complete.insert(name);
             }
         }
         snapshots
@@ -39,13 +39,13 @@ mod tests {
     #[test]
     fn lists_complete_and_unfinished_snapshots() {
         let scratch = Scratch::new("storm-disk").unwrap();
-        assert_eq!(Snapshots::of(scratch.folder()), Snapshots::default());
+        assert_eq!(Snapshots::list(scratch.dir()), Snapshots::default());
         std::fs::create_dir(scratch.path("raft")).unwrap();
         for name in ["raft/raft.db", "raft/snapshot-7", "raft/snapshot-9.tmp"] {
             scratch.write(name, "four").unwrap();
         }
-        let snapshots = Snapshots::of(scratch.folder());
+        let snapshots = Snapshots::list(scratch.dir());
         assert!(snapshots.unfinished);
-        assert_eq!(snapshots.whole.into_iter().collect::<Vec<_>>(), ["snapshot-7"]);
+        assert_eq!(snapshots.complete.into_iter().collect::<Vec<_>>(), ["snapshot-7"]);
     }
 }

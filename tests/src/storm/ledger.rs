@@ -44,12 +44,12 @@ impl fmt::Display for Content {
 struct Record {
     acknowledged: Content,
     /// Later writes that got no response and may or may not have been applied.
-    open: Vec<Content>,
+    in_flight: Vec<Content>,
 }
 
 impl Record {
     fn allows(&self, content: Content) -> bool {
-        self.acknowledged == content || self.open.contains(&content)
+        self.acknowledged == content || self.in_flight.contains(&content)
     }
 }
 
@@ -60,12 +60,12 @@ pub struct Ledger(BTreeMap<(Table, String), Record>);
 impl Ledger {
     /// Records a write that is about to be sent. Its outcome is unknown until acknowledged.
     pub fn send(&mut self, table: Table, name: &str, content: Content) {
-        self.0.entry((table, name.to_owned())).or_default().open.push(content);
+        self.0.entry((table, name.to_owned())).or_default().in_flight.push(content);
     }
 
     /// Records an acknowledged write, which supersedes all earlier ones.
     pub fn acknowledge(&mut self, table: Table, name: &str, content: Content) {
-        let record = Record { acknowledged: content, open: Vec::new() };
+        let record = Record { acknowledged: content, in_flight: Vec::new() };
         self.0.insert((table, name.to_owned()), record);
     }
 
@@ -73,30 +73,30 @@ impl Ledger {
     pub(super) fn is_present(&self, table: Table, name: &str) -> bool {
         let record = self.0.get(&(table, name.to_owned()));
         record.is_some_and(|record| {
-            matches!(record.acknowledged, Content::Write(_)) && record.open.is_empty()
+            matches!(record.acknowledged, Content::Write(_)) && record.in_flight.is_empty()
         })
     }
 
     /// Returns a name in `table` that has an unacknowledged write.
     pub(super) fn uncertain(&self, table: Table) -> Option<&str> {
-        let mut records = self.0.iter().filter(|((of, _), _)| *of == table);
-        records.find(|(_, record)| !record.open.is_empty()).map(|((_, name), _)| name.as_str())
+        let mut records = self.0.iter().filter(|((entry_table, _), _)| *entry_table == table);
+        records.find(|(_, record)| !record.in_flight.is_empty()).map(|((_, name), _)| name.as_str())
     }
 
     /// Accepts `view` as definitive, since an unacknowledged write is either in the log by now or
     /// never will be. Not valid for services, which anti-entropy reconciles between agent and
     /// catalog later.
-    pub(super) fn settle(&mut self, view: &View) {
+    pub(super) fn resolve_in_flight(&mut self, view: &View) {
         for ((_, name), record) in self.0.iter_mut().filter(|((table, _), _)| *table == view.table)
         {
-            *record = Record { acknowledged: view.content(name), open: Vec::new() };
+            *record = Record { acknowledged: view.content(name), in_flight: Vec::new() };
         }
     }
 
     /// Tolerates the observed value from now on, so that the loss is reported only once.
-    pub(super) fn excuse(&mut self, loss: &Loss) {
+    pub(super) fn mark_reported(&mut self, loss: &Loss) {
         if let Some(record) = self.0.get_mut(&(loss.table, loss.name.clone())) {
-            record.open.push(loss.found);
+            record.in_flight.push(loss.found);
         }
     }
 }
@@ -123,15 +123,16 @@ impl fmt::Display for Loss {
 
 /// Checks a response against the ledgers of all writers.
 pub fn check(ledgers: &[&Ledger], view: &View) -> Vec<Loss> {
-    let nothing = Record::default();
+    let absent = Record::default();
     let mut records: BTreeMap<&str, &Record> =
-        view.held.keys().map(|name| (name.as_str(), &nothing)).collect();
+        view.contents.keys().map(|name| (name.as_str(), &absent)).collect();
     for ledger in ledgers {
-        let own = ledger.0.iter().filter(|((table, _), _)| *table == view.table);
-        records.extend(own.map(|((_, name), record)| (name.as_str(), record)));
+        let entries = ledger.0.iter().filter(|((table, _), _)| *table == view.table);
+        records.extend(entries.map(|((_, name), record)| (name.as_str(), record)));
     }
-    let wrong = records.into_iter().filter(|(name, record)| !record.allows(view.content(name)));
-    wrong
+    let violations =
+        records.into_iter().filter(|(name, record)| !record.allows(view.content(name)));
+    violations
         .map(|(name, record)| Loss {
             source: view.source,
             table: view.table,
@@ -147,13 +148,14 @@ mod tests {
     use super::Content::{Absent, Damaged, Write};
     use super::*;
 
-    fn keys(held: &[(&str, Content)]) -> View {
-        let held = held.iter().map(|(name, content)| ((*name).to_owned(), *content)).collect();
-        View { source: "/v1/kv/?recurse", table: Table::Keys, held }
+    fn kv_view(contents: &[(&str, Content)]) -> View {
+        let contents =
+            contents.iter().map(|(name, content)| ((*name).to_owned(), *content)).collect();
+        View { source: "/v1/kv/?recurse", table: Table::Keys, contents }
     }
 
-    fn found(ledger: &Ledger, held: &[(&str, Content)]) -> Vec<String> {
-        check(&[ledger], &keys(held)).into_iter().map(|loss| loss.name).collect()
+    fn found(ledger: &Ledger, contents: &[(&str, Content)]) -> Vec<String> {
+        check(&[ledger], &kv_view(contents)).into_iter().map(|loss| loss.name).collect()
     }
 
     #[test]
@@ -194,7 +196,7 @@ mod tests {
         let mut ledger = Ledger::default();
         ledger.send(Table::Keys, "a", Write(1));
         ledger.send(Table::Services, "s", Write(2));
-        ledger.settle(&keys(&[("a", Write(1))]));
+        ledger.resolve_in_flight(&kv_view(&[("a", Write(1))]));
         assert_eq!(found(&ledger, &[]), ["a"]);
         assert_eq!(ledger.uncertain(Table::Services), Some("s"), "other tables are unaffected");
         assert_eq!(ledger.uncertain(Table::Keys), None);
@@ -205,12 +207,12 @@ mod tests {
     fn reports_each_loss_once() {
         let mut ledger = Ledger::default();
         ledger.acknowledge(Table::Keys, "a", Write(1));
-        let losses = check(&[&ledger], &keys(&[]));
+        let losses = check(&[&ledger], &kv_view(&[]));
         assert_eq!(
             losses[0].to_string(),
             "GET /v1/kv/?recurse: \"a\" holds nothing, last acknowledged: write 1"
         );
-        ledger.excuse(&losses[0]);
+        ledger.mark_reported(&losses[0]);
         assert_eq!(found(&ledger, &[]), [""; 0]);
     }
 }

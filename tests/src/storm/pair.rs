@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use crate::agent::Agent;
 use crate::mirror;
 use crate::peers::exports;
-use crate::poll::{self, PATIENCE};
+use crate::poll::{self, WAIT_TIMEOUT};
 
 /// Node and peer names of the servers. The first is the main exporter.
 pub(super) const NAMES: [&str; 2] = ["alpha", "beta"];
@@ -17,34 +17,36 @@ pub(super) struct Pair<'a>(pub(super) [&'a Agent; 2]);
 impl Pair<'_> {
     /// Deletes any existing peering on both sides and re-establishes it. The given side deletes
     /// first and generates the token.
-    pub(super) fn connect(&self, generator: usize) -> Result<(), String> {
-        let dialer = 1 - generator;
-        self.delete(generator)?;
+    pub(super) fn connect(&self, acceptor: usize) -> Result<(), String> {
+        let dialer = 1 - acceptor;
+        self.delete(acceptor)?;
         self.delete(dialer)?;
         for agent in self.0 {
-            agent.await_json("/v1/peerings", PATIENCE, "no peering is left", |rows| {
+            agent.await_json("/v1/peerings", WAIT_TIMEOUT, "no peering is left", |rows| {
                 rows.as_array().is_none_or(Vec::is_empty)
             })?;
         }
         // A newly started server may not be ready to sign, so retry with a new token each time.
-        poll::until(PATIENCE, || {
+        poll::until(WAIT_TIMEOUT, || {
             let body = json!({ "PeerName": NAMES[dialer] }).to_string();
-            let token = self.0[generator].ask("POST", "/v1/peering/token", &body)?;
+            let token = self.0[acceptor].request_json("POST", "/v1/peering/token", &body)?;
             let body =
-                json!({ "PeerName": NAMES[generator], "PeeringToken": token["PeeringToken"] });
-            self.0[dialer].ask("POST", "/v1/peering/establish", &body.to_string()).map(drop)
+                json!({ "PeerName": NAMES[acceptor], "PeeringToken": token["PeeringToken"] });
+            self.0[dialer]
+                .request_json("POST", "/v1/peering/establish", &body.to_string())
+                .map(drop)
         })
     }
 
     /// Deletes the peering on one side.
     pub(super) fn delete(&self, side: usize) -> Result<(), String> {
-        self.0[side].ask("DELETE", &peering(side), "").map(drop)
+        self.0[side].request_json("DELETE", &peering_path(side), "").map(drop)
     }
 
     /// Exports exactly these services.
     pub(super) fn export(&self, side: usize, services: &[String]) -> Result<(), String> {
         let entry = exports(services, &[NAMES[1 - side]]);
-        self.0[side].ask("PUT", "/v1/config", &entry).map(drop)
+        self.0[side].request_json("PUT", "/v1/config", &entry).map(drop)
     }
 
     /// Counts the services with instances that `side` has imported.
@@ -53,47 +55,52 @@ impl Pair<'_> {
     }
 
     /// Waits until the second server has no imports from the first.
-    pub(super) fn see_nothing_imported(&self) -> Result<(), String> {
-        poll::until(PATIENCE, || match self.imported(1)? {
+    pub(super) fn wait_for_no_imports(&self) -> Result<(), String> {
+        poll::until(WAIT_TIMEOUT, || match self.imported(1)? {
             0 => Ok(()),
             count => Err(format!("{count} services are imported, none is exported")),
         })
     }
 
     /// Waits until `side` has received a resource on its stream since starting.
-    pub(super) fn see_received(&self, side: usize) -> Result<(), String> {
-        let has_come = |row: &Value| !row["StreamStatus"]["LastReceive"].is_null();
-        let path = peering(side);
-        self.0[side].await_json(&path, PATIENCE, "a resource of the peer", has_come).map(drop)
+    pub(super) fn wait_for_first_resource(&self, side: usize) -> Result<(), String> {
+        let has_received = |row: &Value| !row["StreamStatus"]["LastReceive"].is_null();
+        let path = peering_path(side);
+        self.0[side]
+            .await_json(&path, WAIT_TIMEOUT, "a resource of the peer", has_received)
+            .map(drop)
     }
 
     /// Returns `true` if `side` has received a proof since starting that its imports are complete.
-    pub(super) fn is_proved(&self, side: usize) -> Result<bool, String> {
-        let answer = self.0[side].request("GET", &peering(side), "")?;
-        Ok(answer.header("X-Consul-Peer-Freshness") == Some("verified"))
+    pub(super) fn is_verified(&self, side: usize) -> Result<bool, String> {
+        let response = self.0[side].request("GET", &peering_path(side), "")?;
+        Ok(response.header("X-Consul-Peer-Freshness") == Some("verified"))
     }
 
     /// Waits until each side's imports match the other's services. The error shows the first
     /// difference and the peering status.
-    pub(super) fn see_the_same(&self) -> Result<(), String> {
-        poll::until(PATIENCE, || self.all_the_same()).map_err(|why| {
-            let of = |side: usize| match self.0[side].request("GET", &peering(side), "") {
-                Ok(answer) => format!("{}: {:?} {}", NAMES[side], answer.headers, answer.body),
-                Err(why) => format!("{}: {why}", NAMES[side]),
+    pub(super) fn wait_for_convergence(&self) -> Result<(), String> {
+        poll::until(WAIT_TIMEOUT, || self.check_converged()).map_err(|error| {
+            let describe = |side: usize| match self.0[side].request("GET", &peering_path(side), "")
+            {
+                Ok(response) => {
+                    format!("{}: {:?} {}", NAMES[side], response.headers, response.body)
+                }
+                Err(error) => format!("{}: {error}", NAMES[side]),
             };
-            format!("{why}\n{}\n{}", of(0), of(1))
+            format!("{error}\n{}\n{}", describe(0), describe(1))
         })
     }
 
     /// Compares both sides once, without waiting.
-    pub(super) fn all_the_same(&self) -> Result<(), String> {
+    pub(super) fn check_converged(&self) -> Result<(), String> {
         let [alpha, beta] = self.0;
-        mirror::all_the_same(alpha, beta, NAMES[0])?;
-        mirror::all_the_same(beta, alpha, NAMES[1])
+        mirror::check_all_services(alpha, beta, NAMES[0])?;
+        mirror::check_all_services(beta, alpha, NAMES[1])
     }
 }
 
 /// Returns the API path of the peering on `side`.
-fn peering(side: usize) -> String {
+fn peering_path(side: usize) -> String {
     format!("/v1/peering/{}", NAMES[1 - side])
 }

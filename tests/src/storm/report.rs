@@ -6,16 +6,16 @@ use std::io::Write;
 
 use super::disk::Snapshots;
 use super::ledger::Loss;
-use super::syncs::Syncs;
+use super::syncs::SyncStats;
 use super::write::Kind;
 use super::writer::Writer;
 use crate::scratch::Scratch;
 
 /// Number of rounds from which a run must have covered a snapshot and, with peers, a kill during a
 /// full sync.
-const LONG: u32 = 50;
+const MIN_ROUNDS_FOR_COVERAGE: u32 = 50;
 /// Maximum number of losses printed per round.
-const SHOWN: usize = 50;
+const MAX_PRINTED_LOSSES: usize = 50;
 
 /// Statistics of one run.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -25,9 +25,9 @@ pub struct Report {
     pub rounds: u32,
     pub(super) acknowledged: BTreeMap<Kind, u64>,
     /// Writes that the server rejected.
-    pub refused: u64,
+    pub rejected: u64,
     /// Description of the first rejected write.
-    pub refusal: Option<String>,
+    pub first_rejection: Option<String>,
     /// Names with a lost acknowledged write or a value that was never written.
     pub lost: u64,
     /// Restarts whose first responses showed a loss.
@@ -39,7 +39,7 @@ pub struct Report {
     /// Final size of the data directories, in bytes.
     pub bytes: u64,
     /// Additional statistics of a peered run.
-    pub syncs: Option<Syncs>,
+    pub syncs: Option<SyncStats>,
 }
 
 impl Report {
@@ -53,11 +53,13 @@ impl Report {
         let Self { seed, rounds, lost, .. } = self;
         if *lost > 0 {
             Err(format!("{lost} acknowledged writes were lost (seed {seed})"))
-        } else if self.syncs.as_ref().is_some_and(|syncs| syncs.unequal > 0) {
+        } else if self.syncs.as_ref().is_some_and(|syncs| syncs.diverged > 0) {
             Err(format!("the peers did not converge (seed {seed})"))
-        } else if *rounds >= LONG && self.snapshots == 0 {
+        } else if *rounds >= MIN_ROUNDS_FOR_COVERAGE && self.snapshots == 0 {
             Err(format!("no snapshot was written in {rounds} rounds (seed {seed})"))
-        } else if *rounds >= LONG && self.syncs.as_ref().is_some_and(|syncs| syncs.inside() == 0) {
+        } else if *rounds >= MIN_ROUNDS_FOR_COVERAGE
+            && self.syncs.as_ref().is_some_and(|syncs| syncs.kills_during_sync() == 0)
+        {
             Err(format!("no kill occurred during a full sync in {rounds} rounds (seed {seed})"))
         } else {
             Ok(())
@@ -65,7 +67,11 @@ impl Report {
     }
 
     /// Counts and prints the losses found after a restart.
-    pub(super) fn note(&mut self, losses: &[Loss], out: &mut dyn Write) -> Result<(), String> {
+    pub(super) fn record_losses(
+        &mut self,
+        losses: &[Loss],
+        out: &mut dyn Write,
+    ) -> Result<(), String> {
         if losses.is_empty() {
             return Ok(());
         }
@@ -76,85 +82,88 @@ impl Report {
         self.lost += names.len() as u64;
         self.incomplete += 1;
         let Self { seed, rounds, .. } = self;
-        say(out, &format!("seed {seed}, first responses after {rounds} kills:"))?;
-        for loss in losses.iter().take(SHOWN) {
-            say(out, &format!("  {loss}"))?;
+        print_line(out, &format!("seed {seed}, first responses after {rounds} kills:"))?;
+        for loss in losses.iter().take(MAX_PRINTED_LOSSES) {
+            print_line(out, &format!("  {loss}"))?;
         }
-        match losses.len().saturating_sub(SHOWN) {
+        match losses.len().saturating_sub(MAX_PRINTED_LOSSES) {
             0 => Ok(()),
-            more => say(out, &format!("  and {more} more")),
+            remaining => print_line(out, &format!("  and {remaining} more")),
         }
     }
 
     /// Recomputes the totals from the writers' cumulative counters.
-    pub(super) fn count<'w>(&mut self, writers: impl IntoIterator<Item = &'w Writer>) {
+    pub(super) fn update_write_counts<'w>(
+        &mut self,
+        writers: impl IntoIterator<Item = &'w Writer>,
+    ) {
         self.acknowledged.clear();
-        self.refused = 0;
+        self.rejected = 0;
         for writer in writers {
             for (kind, count) in &writer.acknowledged {
                 *self.acknowledged.entry(*kind).or_default() += count;
             }
-            self.refused += writer.refused;
-            if self.refusal.is_none() {
-                self.refusal.clone_from(&writer.refusal);
+            self.rejected += writer.rejected;
+            if self.first_rejection.is_none() {
+                self.first_rejection.clone_from(&writer.first_rejection);
             }
         }
     }
 
     /// Updates the snapshot counters from each side's state before and after a round.
-    pub(super) fn count_snapshots<const N: usize>(&mut self, sides: [(Snapshots, Snapshots); N]) {
-        let changed = sides.iter().any(|(before, after)| before.whole != after.whole);
+    pub(super) fn record_snapshots<const N: usize>(&mut self, sides: [(Snapshots, Snapshots); N]) {
+        let changed = sides.iter().any(|(before, after)| before.complete != after.complete);
         self.snapshots += u32::from(changed);
         self.unfinished += u32::from(sides.iter().any(|(_, after)| after.unfinished));
     }
 
     /// Preserves the data and logs if the run failed.
-    pub(super) fn leave_evidence(
+    pub(super) fn preserve_on_failure(
         &self,
         scratch: &Scratch,
         out: &mut dyn Write,
     ) -> Result<(), String> {
-        if self.lost == 0 && self.syncs.as_ref().is_none_or(|syncs| syncs.unequal == 0) {
+        if self.lost == 0 && self.syncs.as_ref().is_none_or(|syncs| syncs.diverged == 0) {
             return Ok(());
         }
-        scratch.leave_folder().map_err(|e| format!("cannot preserve the directory: {e}"))?;
-        say(out, &format!("data and log are in {}", scratch.folder().display()))
+        scratch.keep_dir().map_err(|e| format!("cannot preserve the directory: {e}"))?;
+        print_line(out, &format!("data and log are in {}", scratch.dir().display()))
     }
 
     /// Prefixes an error with the seed and round.
-    pub(super) fn ended(&self, why: &str) -> String {
+    pub(super) fn with_round_context(&self, error: &str) -> String {
         let Self { seed, rounds, .. } = self;
-        format!("seed {seed}, after {rounds} kills: {why}")
+        format!("seed {seed}, after {rounds} kills: {error}")
     }
 }
 
-pub(super) fn say(out: &mut dyn Write, line: &str) -> Result<(), String> {
+pub(super) fn print_line(out: &mut dyn Write, line: &str) -> Result<(), String> {
     writeln!(out, "{line}").map_err(|e| format!("cannot print: {e}"))
 }
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut line = |what: &str, count: u64| writeln!(f, "{what:<46}{count:>12}");
+        let mut line = |label: &str, count: u64| writeln!(f, "{label:<46}{count:>12}");
         line("seed", self.seed)?;
         line("rounds", self.rounds.into())?;
         line("acknowledged writes", self.acknowledged())?;
         for kind in Kind::ALL {
             let count = self.acknowledged.get(&kind).copied().unwrap_or_default();
-            line(&format!("  {}", kind.noun()), count)?;
+            line(&format!("  {}", kind.label()), count)?;
         }
-        line("rejected writes", self.refused)?;
+        line("rejected writes", self.rejected)?;
         line("lost", self.lost)?;
         line("rounds with incomplete first responses", self.incomplete.into())?;
         line("rounds in which the snapshot on disk changed", self.snapshots.into())?;
         line("kills that left a half-written snapshot", self.unfinished.into())?;
         line("bytes on disk at the end", self.bytes)?;
         if let Some(syncs) = &self.syncs {
-            for (what, count) in syncs.lines() {
-                line(what, count)?;
+            for (label, count) in syncs.lines() {
+                line(label, count)?;
             }
         }
-        match &self.refusal {
-            Some(refusal) => writeln!(f, "first rejection: {refusal}"),
+        match &self.first_rejection {
+            Some(first_rejection) => writeln!(f, "first rejection: {first_rejection}"),
             None => Ok(()),
         }
     }
@@ -177,26 +186,27 @@ mod tests {
 
     #[test]
     fn fails_on_divergence_or_long_run_without_mid_sync_kill() {
-        let of = |syncs| Report {
+        let report_with = |syncs| Report {
             seed: 7,
             rounds: 50,
             snapshots: 1,
             syncs: Some(syncs),
             ..Report::default()
         };
-        let inside = Syncs { between: 1, ..Syncs::default() };
-        assert_eq!(of(inside.clone()).verdict(), Ok(()));
+        let inside = SyncStats { partial_import: 1, ..SyncStats::default() };
+        assert_eq!(report_with(inside.clone()).verdict(), Ok(()));
         let never = "no kill occurred during a full sync in 50 rounds (seed 7)".to_owned();
-        assert_eq!(of(Syncs::default()).verdict(), Err(never));
+        assert_eq!(report_with(SyncStats::default()).verdict(), Err(never));
         let differ = "the peers did not converge (seed 7)".to_owned();
-        assert_eq!(of(Syncs { unequal: 1, ..inside }).verdict(), Err(differ));
+        assert_eq!(report_with(SyncStats { diverged: 1, ..inside }).verdict(), Err(differ));
     }
 
     #[test]
     fn report_displays_all_counts() {
         let acknowledged = BTreeMap::from([(Kind::Put, 5), (Kind::Node, 6)]);
-        let refusal = Some("PUT /x: 500 no".to_owned());
-        let text = Report { acknowledged, lost: 3, refusal, ..Report::default() }.to_string();
+        let first_rejection = Some("PUT /x: 500 no".to_owned());
+        let text =
+            Report { acknowledged, lost: 3, first_rejection, ..Report::default() }.to_string();
         let words: Vec<Vec<&str>> =
             text.lines().map(|line| line.split_whitespace().collect()).collect();
         for line in ["acknowledged writes 11", "key puts 5", "node registrations 6", "lost 3"] {

@@ -5,18 +5,18 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::sync::mpsc::sync_channel;
 
-use super::report::{Report, say};
-use super::side::{Side, wait_for};
-use crate::agent::{Agent, Plan};
+use super::report::{Report, print_line};
+use super::side::{Side, wait_for_kill_point};
+use crate::agent::{Agent, AgentSpec};
 use crate::log;
 use crate::random::Random;
-use crate::scratch::{Scratch, bytes_below};
+use crate::scratch::{Scratch, dir_size};
 
 const WRITERS: u64 = 8;
 /// Node name, also used to name the agent's files.
 const NODE: &str = "storm";
 /// Number of rounds between progress lines.
-const PROGRESS: u32 = 20;
+const PROGRESS_INTERVAL: u32 = 20;
 
 /// Parameters of a crash test.
 #[derive(Debug, Clone)]
@@ -39,18 +39,18 @@ pub struct Storm {
 
 /// Condition that triggers a round's kill.
 #[derive(Debug, Clone, Copy)]
-struct Moment {
+struct KillPoint {
     /// Number of acknowledged writes after which to kill.
     acknowledged: u64,
     /// Kills earlier if a snapshot is being written.
     at_snapshot: bool,
 }
 
-impl Moment {
+impl KillPoint {
     fn draw(random: &mut Random) -> Self {
         // Some kills come right after startup.
-        let most = if random.below(8) == 0 { 8 } else { 400 };
-        Self { acknowledged: 1 + random.below(most), at_snapshot: random.below(2) == 0 }
+        let max_writes = if random.below(8) == 0 { 8 } else { 400 };
+        Self { acknowledged: 1 + random.below(max_writes), at_snapshot: random.below(2) == 0 }
     }
 }
 
@@ -60,10 +60,10 @@ pub fn run(settings: &Settings, out: &mut dyn Write) -> Result<Report, String> {
     let mut storm = Storm::new(settings)?;
     for round in 1..=settings.rounds {
         storm.round(out)?;
-        if round % PROGRESS == 0 {
+        if round % PROGRESS_INTERVAL == 0 {
             let Report { lost, snapshots, .. } = &storm.report;
             let acknowledged = storm.report().acknowledged();
-            say(
+            print_line(
                 out,
                 &format!(
                     "{round} rounds, {acknowledged} writes, {snapshots} snapshots, {lost} lost"
@@ -71,7 +71,7 @@ pub fn run(settings: &Settings, out: &mut dyn Write) -> Result<Report, String> {
             )?;
         }
     }
-    storm.look(out)?;
+    storm.verify(out)?;
     storm.finish(out)
 }
 
@@ -81,31 +81,31 @@ impl Storm {
         let scratch =
             Scratch::new(NODE).map_err(|e| format!("cannot create a temporary directory: {e}"))?;
         let mut random = Random::seeded(settings.seed);
-        let plan = Plan::new(&settings.binary, NODE, "dc1");
+        let plan = AgentSpec::new(&settings.binary, NODE, "dc1");
         let side = Side::new(&scratch, plan, WRITERS, 0, &mut random);
         let report = Report { seed: settings.seed, ..Report::default() };
         Ok(Self { scratch, side, random, report })
     }
 
-    pub fn data(&self) -> PathBuf {
-        self.side.data()
+    pub fn data_dir(&self) -> PathBuf {
+        self.side.data_dir()
     }
 
     /// Starts the agent, verifies its first responses, writes and kills it.
     pub fn round(&mut self, out: &mut dyn Write) -> Result<(), String> {
         // List snapshots before starting, since startup writes one if the log is large enough.
         let before = self.side.snapshots();
-        let agent = self.start_and_look(out)?;
-        self.write_and_kill(agent).map_err(|why| self.report.ended(&why))?;
+        let agent = self.start_and_verify(out)?;
+        self.write_and_kill(agent).map_err(|error| self.report.with_round_context(&error))?;
         self.report.rounds += 1;
-        self.report.count_snapshots([(before, self.side.snapshots())]);
-        self.report.count(&self.side.writers);
+        self.report.record_snapshots([(before, self.side.snapshots())]);
+        self.report.update_write_counts(&self.side.writers);
         Ok(())
     }
 
     /// Starts the agent, verifies its first responses and kills it.
-    pub fn look(&mut self, out: &mut dyn Write) -> Result<(), String> {
-        self.start_and_look(out).map(drop)
+    pub fn verify(&mut self, out: &mut dyn Write) -> Result<(), String> {
+        self.start_and_verify(out).map(drop)
     }
 
     /// Returns the results so far.
@@ -115,33 +115,34 @@ impl Storm {
 
     /// Returns the report. After a loss, the data directory and log are preserved.
     pub fn finish(mut self, out: &mut dyn Write) -> Result<Report, String> {
-        let data = self.data();
-        self.report.bytes = bytes_below(&data).map_err(|e| format!("{}: {e}", data.display()))?;
-        self.report.leave_evidence(&self.scratch, out)?;
+        let data_dir = self.data_dir();
+        self.report.bytes =
+            dir_size(&data_dir).map_err(|e| format!("{}: {e}", data_dir.display()))?;
+        self.report.preserve_on_failure(&self.scratch, out)?;
         Ok(self.report)
     }
 
-    fn start_and_look(&mut self, out: &mut dyn Write) -> Result<Agent, String> {
-        let started = self.side.start_and_look(&mut self.report, out);
-        started.map_err(|why| self.report.ended(&why))
+    fn start_and_verify(&mut self, out: &mut dyn Write) -> Result<Agent, String> {
+        let started = self.side.start_and_verify(&mut self.report, out);
+        started.map_err(|error| self.report.with_round_context(&error))
     }
 
     fn write_and_kill(&mut self, mut agent: Agent) -> Result<(), String> {
-        let moment = Moment::draw(&mut self.random);
-        let (tell, told) = sync_channel(WRITERS as usize);
-        let threads = self.side.unleash(&tell);
+        let kill_point = KillPoint::draw(&mut self.random);
+        let (ack_tx, ack_rx) = sync_channel(WRITERS as usize);
+        let threads = self.side.spawn_writers(&ack_tx);
         // Leave only the writers' senders, so that the channel closes when they exit.
-        drop(tell);
-        let waited = wait_for(moment.acknowledged, &told, || {
-            Ok(moment.at_snapshot && self.side.snapshots().unfinished)
+        drop(ack_tx);
+        let waited = wait_for_kill_point(kill_point.acknowledged, &ack_rx, || {
+            Ok(kill_point.at_snapshot && self.side.snapshots().unfinished)
         });
         let killed = agent.process.kill();
         // Writes acknowledged so far still count.
-        drop(told);
-        self.side.gather(threads)?;
+        drop(ack_rx);
+        self.side.join_writers(threads)?;
         killed.map_err(|e| format!("cannot kill the agent: {e}"))?;
-        waited.map_err(|why| {
-            format!("{why}; log of the agent:\n{}", log::tail(&agent.process.log(), 20))
+        waited.map_err(|error| {
+            format!("{error}; log of the agent:\n{}", log::tail(&agent.process.log(), 20))
         })
     }
 }

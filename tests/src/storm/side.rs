@@ -9,11 +9,11 @@ use std::time::Instant;
 use super::disk::Snapshots;
 use super::ledger::{Ledger, Loss, check};
 use super::report::Report;
-use super::view::{FOREIGN, LOCAL, first_answers};
+use super::view::{FOREIGN, LOCAL, first_responses};
 use super::writer::Writer;
-use crate::agent::{Agent, Plan};
+use crate::agent::{Agent, AgentSpec};
 use crate::log;
-use crate::poll::PATIENCE;
+use crate::poll::WAIT_TIMEOUT;
 use crate::random::Random;
 use crate::scratch::Scratch;
 
@@ -21,7 +21,7 @@ use crate::scratch::Scratch;
 #[derive(Debug)]
 pub(super) struct Side {
     scratch: Scratch,
-    pub(super) plan: Plan,
+    pub(super) plan: AgentSpec,
     pub(super) writers: Vec<Writer>,
 }
 
@@ -30,7 +30,7 @@ impl Side {
     /// services.
     pub(super) fn new(
         scratch: &Scratch,
-        plan: Plan,
+        plan: AgentSpec,
         writers: u64,
         shared: u64,
         random: &mut Random,
@@ -39,7 +39,7 @@ impl Side {
         Self { scratch: scratch.clone(), plan, writers: (0..writers).map(writer).collect() }
     }
 
-    pub(super) fn data(&self) -> PathBuf {
+    pub(super) fn data_dir(&self) -> PathBuf {
         self.scratch.path(&format!("{}-data", self.plan.node))
     }
 
@@ -51,24 +51,27 @@ impl Side {
 
     /// Lists the snapshots on disk.
     pub(super) fn snapshots(&self) -> Snapshots {
-        Snapshots::of(&self.data())
+        Snapshots::list(&self.data_dir())
     }
 
     /// Starts the server and checks its first responses against the acknowledged writes.
-    pub(super) fn start_and_look(
+    pub(super) fn start_and_verify(
         &mut self,
         report: &mut Report,
         out: &mut dyn Write,
     ) -> Result<Agent, String> {
         let mut agent = Agent::launch(&self.scratch, self.plan.clone())?;
-        let views = first_answers(&mut agent)?;
+        let views = first_responses(&mut agent)?;
         let ledgers: Vec<&Ledger> = self.writers.iter().map(|writer| &writer.ledger).collect();
         let losses: Vec<Loss> = views.iter().flat_map(|view| check(&ledgers, view)).collect();
         for writer in &mut self.writers {
-            losses.iter().for_each(|loss| writer.ledger.excuse(loss));
-            views.iter().filter(|view| view.settles()).for_each(|view| writer.ledger.settle(view));
+            losses.iter().for_each(|loss| writer.ledger.mark_reported(loss));
+            views
+                .iter()
+                .filter(|view| view.is_definitive())
+                .for_each(|view| writer.ledger.resolve_in_flight(view));
         }
-        report.note(&losses, out)?;
+        report.record_losses(&losses, out)?;
         match log::panic_line(&agent.process.log()) {
             Some(line) => Err(format!("{} panicked: {line}", self.plan.node)),
             None => Ok(agent),
@@ -76,17 +79,17 @@ impl Side {
     }
 
     /// Starts each writer on its own thread.
-    pub(super) fn unleash(&mut self, tell: &SyncSender<bool>) -> Vec<JoinHandle<Writer>> {
+    pub(super) fn spawn_writers(&mut self, ack_tx: &SyncSender<bool>) -> Vec<JoinHandle<Writer>> {
         let port = self.plan.http;
         let start = |writer: Writer| {
-            let tell = tell.clone();
-            std::thread::spawn(move || writer.write(port, &tell))
+            let ack_tx = ack_tx.clone();
+            std::thread::spawn(move || writer.write(port, &ack_tx))
         };
         std::mem::take(&mut self.writers).into_iter().map(start).collect()
     }
 
     /// Joins the writer threads. The receiver must have been dropped.
-    pub(super) fn gather(&mut self, threads: Vec<JoinHandle<Writer>>) -> Result<(), String> {
+    pub(super) fn join_writers(&mut self, threads: Vec<JoinHandle<Writer>>) -> Result<(), String> {
         for thread in threads {
             self.writers.push(thread.join().map_err(|_| "a writer panicked".to_owned())?);
         }
@@ -96,20 +99,20 @@ impl Side {
 
 /// Waits until `acknowledged` writes have succeeded or the predicate, checked after each write,
 /// returns `true`. Fails on timeout.
-pub(super) fn wait_for(
+pub(super) fn wait_for_kill_point(
     acknowledged: u64,
-    told: &Receiver<bool>,
-    mut has_come: impl FnMut() -> Result<bool, String>,
+    ack_rx: &Receiver<bool>,
+    mut should_kill: impl FnMut() -> Result<bool, String>,
 ) -> Result<(), String> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     let mut count = 0;
     while count < acknowledged {
-        let left = deadline.saturating_duration_since(Instant::now());
-        let is_acknowledged = told
-            .recv_timeout(left)
+        let remaining = deadline.saturating_duration_since(Instant::now());
+        let is_acknowledged = ack_rx
+            .recv_timeout(remaining)
             .map_err(|e| format!("only {count} writes were acknowledged: {e}"))?;
         count += u64::from(is_acknowledged);
-        if has_come()? {
+        if should_kill()? {
             break;
         }
     }

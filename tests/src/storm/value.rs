@@ -5,27 +5,27 @@ use super::ledger::Content;
 use crate::random::Random;
 
 /// Maximum length of a value, in bytes.
-pub(super) const LONGEST: u64 = 60_000;
+pub(super) const MAX_VALUE_LEN: u64 = 60_000;
 /// Length of the sequence number prefix, in bytes. It is also the minimum value length.
 const STAMP: usize = 10;
 
-/// Returns the value for write `number`: `STAMP` to `LONGEST` bytes of text.
-pub(super) fn of(number: u64) -> String {
+/// Returns the value for write `number`: `STAMP` to `MAX_VALUE_LEN` bytes of text.
+pub(super) fn for_write(number: u64) -> String {
     let mut random = Random::seeded(number);
-    let limit = [STAMP as u64, 1_000, LONGEST, LONGEST][random.below(4) as usize];
+    let limit = [STAMP as u64, 1_000, MAX_VALUE_LEN, MAX_VALUE_LEN][random.below(4) as usize];
     render(number, STAMP + random.below(limit - STAMP as u64 + 1) as usize)
 }
 
 /// Returns the value for a write-once key. It is short because these keys accumulate.
-pub(super) fn of_once(number: u64) -> String {
+pub(super) fn for_permanent_key(number: u64) -> String {
     render(number, STAMP + Random::seeded(number).below(90) as usize)
 }
 
 /// Identifies the write that produced `bytes`.
-pub(super) fn read(bytes: &[u8]) -> Content {
+pub(super) fn parse(bytes: &[u8]) -> Content {
     let stamp = bytes.get(..STAMP).and_then(|stamp| std::str::from_utf8(stamp).ok());
     let Some(number) = stamp.and_then(|stamp| stamp.parse().ok()) else { return Content::Damaged };
-    if of(number).as_bytes() == bytes || of_once(number).as_bytes() == bytes {
+    if for_write(number).as_bytes() == bytes || for_permanent_key(number).as_bytes() == bytes {
         Content::Write(number)
     } else {
         Content::Damaged
@@ -49,16 +49,16 @@ mod tests {
     #[test]
     fn parses_generated_values_and_detects_changes() {
         for number in 1..200 {
-            let value = of(number);
+            let value = for_write(number);
             assert!((10..=60_000).contains(&value.len()));
-            assert_eq!(read(value.as_bytes()), Content::Write(number));
-            assert_eq!(read(of_once(number).as_bytes()), Content::Write(number));
+            assert_eq!(parse(value.as_bytes()), Content::Write(number));
+            assert_eq!(parse(for_permanent_key(number).as_bytes()), Content::Write(number));
             let shorter = &value.as_bytes()[..value.len() - 1];
-            assert_eq!(read(shorter), Content::Damaged);
-            assert_eq!(read(format!("{value}.").as_bytes()), Content::Damaged);
+            assert_eq!(parse(shorter), Content::Damaged);
+            assert_eq!(parse(format!("{value}.").as_bytes()), Content::Damaged);
         }
-        assert_eq!(read(b""), Content::Damaged);
-        assert!((1..200).any(|number| of(number).len() > 40_000));
-        assert!((1..200).any(|number| of(number).len() < 100));
+        assert_eq!(parse(b""), Content::Damaged);
+        assert!((1..200).any(|number| for_write(number).len() > 40_000));
+        assert!((1..200).any(|number| for_write(number).len() < 100));
     }
 }

@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::ledger::{Content, Table};
 use super::value;
 use crate::agent::Agent;
-use crate::poll::PATIENCE;
+use crate::poll::WAIT_TIMEOUT;
 use crate::{http, log};
 
 /// Service name of all instances registered with the agent under test.
@@ -21,10 +21,10 @@ pub(super) const FOREIGN: &str = "storm-foreign";
 /// Name prefix of the exported services.
 pub(super) const SHARED: &str = "storm-shared-";
 /// Service metadata key that holds the write's sequence number.
-pub(super) const WRITE: &str = "write";
+pub(super) const WRITE_META_KEY: &str = "write";
 
 const KEYS: &str = "/v1/kv/?recurse";
-const OWN: &str = "/v1/agent/services";
+const AGENT_SERVICES: &str = "/v1/agent/services";
 const LOCAL_HEALTH: &str = "/v1/health/service/storm-local";
 const FOREIGN_HEALTH: &str = "/v1/health/service/storm-foreign";
 const CATALOG: &str = "/v1/catalog/services";
@@ -36,52 +36,55 @@ pub struct View {
     pub source: &'static str,
     pub table: Table,
     /// Contents by name. Names not listed are absent.
-    pub held: BTreeMap<String, Content>,
+    pub contents: BTreeMap<String, Content>,
 }
 
 impl View {
     pub fn content(&self, name: &str) -> Content {
-        self.held.get(name).copied().unwrap_or_default()
+        self.contents.get(name).copied().unwrap_or_default()
     }
 
     /// Returns `true` if this response determines the outcome of unacknowledged writes.
-    pub(super) fn settles(&self) -> bool {
+    pub(super) fn is_definitive(&self) -> bool {
         matches!((self.source, self.table), (KEYS | FOREIGN_HEALTH, _) | (CATALOG, Table::Shared))
     }
 }
 
 /// Sends all queries concurrently as soon as the agent listens, retrying each until it succeeds.
 /// Fails if the agent never responds.
-pub fn first_answers(agent: &mut Agent) -> Result<Vec<View>, String> {
-    let deadline = Instant::now() + PATIENCE;
-    let said = |why: String, agent: &Agent| {
-        format!("{why}\nlog of {}:\n{}", agent.plan.node, log::tail(&agent.process.log(), 20))
+pub fn first_responses(agent: &mut Agent) -> Result<Vec<View>, String> {
+    let deadline = Instant::now() + WAIT_TIMEOUT;
+    let with_log_tail = |error: String, agent: &Agent| {
+        format!("{error}\nlog of {}:\n{}", agent.plan.node, log::tail(&agent.process.log(), 20))
     };
-    listening(agent, deadline).map_err(|why| said(why, agent))?;
+    wait_until_listening(agent, deadline).map_err(|error| with_log_tail(error, agent))?;
     let port = agent.plan.http;
-    let answers: Vec<Result<Vec<View>, String>> = std::thread::scope(|scope| {
-        let ask =
-            |source| scope.spawn(move || views(source, &first_answer(port, source, deadline)?));
-        let asked = [KEYS, OWN, LOCAL_HEALTH, FOREIGN_HEALTH, CATALOG].map(ask);
-        let joined = asked.into_iter().map(|thread| {
+    let responses: Vec<Result<Vec<View>, String>> = std::thread::scope(|scope| {
+        let spawn_request =
+            |source| scope.spawn(move || views(source, &first_success(port, source, deadline)?));
+        let threads =
+            [KEYS, AGENT_SERVICES, LOCAL_HEALTH, FOREIGN_HEALTH, CATALOG].map(spawn_request);
+        let joined = threads.into_iter().map(|thread| {
             thread.join().unwrap_or_else(|_| Err("a query thread panicked".to_owned()))
         });
         joined.collect()
     });
-    let views: Result<Vec<Vec<View>>, String> = answers.into_iter().collect();
-    views.map(|views| views.into_iter().flatten().collect()).map_err(|why| said(why, agent))
+    let views: Result<Vec<Vec<View>>, String> = responses.into_iter().collect();
+    views
+        .map(|views| views.into_iter().flatten().collect())
+        .map_err(|error| with_log_tail(error, agent))
 }
 
 /// Waits until the port accepts connections. Spins without sleeping so that the first request
 /// arrives as early as possible.
-fn listening(agent: &mut Agent, deadline: Instant) -> Result<(), String> {
+fn wait_until_listening(agent: &mut Agent, deadline: Instant) -> Result<(), String> {
     let port = agent.plan.http;
     while TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_err() {
-        if let Some(status) = agent.process.ended() {
+        if let Some(status) = agent.process.exit_status() {
             return Err(format!("{} exited ({status})", agent.plan.node));
         }
         if Instant::now() >= deadline {
-            return Err(format!("{} is not listening after {PATIENCE:?}", agent.plan.node));
+            return Err(format!("{} is not listening after {WAIT_TIMEOUT:?}", agent.plan.node));
         }
         std::thread::yield_now();
     }
@@ -90,15 +93,15 @@ fn listening(agent: &mut Agent, deadline: Instant) -> Result<(), String> {
 
 /// Returns the first successful response, retrying errors such as "no leader". The port is already
 /// open, so a transport error is a failure.
-fn first_answer(port: u16, path: &str, deadline: Instant) -> Result<Value, String> {
+fn first_success(port: u16, path: &str, deadline: Instant) -> Result<Value, String> {
     loop {
-        let answer = http::request(port, "GET", path, "")?;
-        match answer.status {
-            200 => return Ok(answer.json()),
+        let response = http::request(port, "GET", path, "")?;
+        match response.status {
+            200 => return Ok(response.json()),
             // The KV API reports an empty prefix as a 404 without a body.
-            404 if path == KEYS && answer.body.is_empty() => return Ok(Value::Array(Vec::new())),
+            404 if path == KEYS && response.body.is_empty() => return Ok(Value::Array(Vec::new())),
             status if Instant::now() >= deadline => {
-                return Err(format!("GET {path}: {status} {}", answer.body.trim()));
+                return Err(format!("GET {path}: {status} {}", response.body.trim()));
             }
             _ => {}
         }
@@ -106,60 +109,69 @@ fn first_answer(port: u16, path: &str, deadline: Instant) -> Result<Value, Strin
 }
 
 /// Parses a response into one view per table.
-fn views(source: &'static str, answer: &Value) -> Result<Vec<View>, String> {
-    let odd = || format!("GET {source}: unexpected response shape: {answer:.200}");
-    let view = |table, held| View { source, table, held };
+fn views(source: &'static str, response: &Value) -> Result<Vec<View>, String> {
+    let malformed = || format!("GET {source}: unexpected response shape: {response:.200}");
+    let view = |table, contents| View { source, table, contents };
     Ok(match source {
-        KEYS => vec![view(Table::Keys, keys(answer).ok_or_else(odd)?)],
-        OWN => vec![view(Table::Services, own(answer).ok_or_else(odd)?)],
-        LOCAL_HEALTH => vec![view(Table::Services, instances(answer).ok_or_else(odd)?)],
-        FOREIGN_HEALTH => vec![view(Table::Nodes, instances(answer).ok_or_else(odd)?)],
+        KEYS => vec![view(Table::Keys, keys(response).ok_or_else(malformed)?)],
+        AGENT_SERVICES => {
+            vec![view(Table::Services, agent_services(response).ok_or_else(malformed)?)]
+        }
+        LOCAL_HEALTH => vec![view(Table::Services, instances(response).ok_or_else(malformed)?)],
+        FOREIGN_HEALTH => vec![view(Table::Nodes, instances(response).ok_or_else(malformed)?)],
         _ => vec![
-            view(Table::Services, tags(answer, |name| name == LOCAL).ok_or_else(odd)?),
-            view(Table::Nodes, tags(answer, |name| name == FOREIGN).ok_or_else(odd)?),
-            view(Table::Shared, tags(answer, |name| name.starts_with(SHARED)).ok_or_else(odd)?),
+            view(Table::Services, tags(response, |name| name == LOCAL).ok_or_else(malformed)?),
+            view(Table::Nodes, tags(response, |name| name == FOREIGN).ok_or_else(malformed)?),
+            view(
+                Table::Shared,
+                tags(response, |name| name.starts_with(SHARED)).ok_or_else(malformed)?,
+            ),
         ],
     })
 }
 
-fn keys(answer: &Value) -> Option<BTreeMap<String, Content>> {
+fn keys(response: &Value) -> Option<BTreeMap<String, Content>> {
     let row = |row: &Value| {
         let bytes = STANDARD.decode(row["Value"].as_str().unwrap_or_default());
-        let content = bytes.map_or(Content::Damaged, |bytes| value::read(&bytes));
+        let content = bytes.map_or(Content::Damaged, |bytes| value::parse(&bytes));
         Some((row["Key"].as_str()?.to_owned(), content))
     };
-    answer.as_array()?.iter().map(row).collect()
+    response.as_array()?.iter().map(row).collect()
 }
 
-fn own(answer: &Value) -> Option<BTreeMap<String, Content>> {
-    let services = answer.as_object()?.iter();
-    Some(services.map(|(id, service)| (id.clone(), written(service))).collect())
+fn agent_services(response: &Value) -> Option<BTreeMap<String, Content>> {
+    let services = response.as_object()?.iter();
+    Some(services.map(|(id, service)| (id.clone(), content_from_meta(service))).collect())
 }
 
-fn instances(answer: &Value) -> Option<BTreeMap<String, Content>> {
-    let row =
-        |row: &Value| Some((row["Service"]["ID"].as_str()?.to_owned(), written(&row["Service"])));
-    answer.as_array()?.iter().map(row).collect()
+fn instances(response: &Value) -> Option<BTreeMap<String, Content>> {
+    let row = |row: &Value| {
+        Some((row["Service"]["ID"].as_str()?.to_owned(), content_from_meta(&row["Service"])))
+    };
+    response.as_array()?.iter().map(row).collect()
 }
 
 /// Extracts contents from the catalog's service list. It has only names and tags, so each instance
 /// has a `name=number` tag.
-fn tags(answer: &Value, wanted: impl Fn(&str) -> bool) -> Option<BTreeMap<String, Content>> {
+fn tags(
+    response: &Value,
+    matches_name: impl Fn(&str) -> bool,
+) -> Option<BTreeMap<String, Content>> {
     let row = |tag: &Value| {
         let (name, number) = tag.as_str()?.split_once('=')?;
         Some((name.to_owned(), number.parse().map_or(Content::Damaged, Content::Write)))
     };
-    let mut held = BTreeMap::new();
-    for (_, tags) in answer.as_object()?.iter().filter(|(name, _)| wanted(name)) {
+    let mut contents = BTreeMap::new();
+    for (_, tags) in response.as_object()?.iter().filter(|(name, _)| matches_name(name)) {
         for tag in tags.as_array()? {
-            held.extend([row(tag)?]);
+            contents.extend([row(tag)?]);
         }
     }
-    Some(held)
+    Some(contents)
 }
 
-fn written(service: &Value) -> Content {
-    let number = service["Meta"][WRITE].as_str().and_then(|number| number.parse().ok());
+fn content_from_meta(service: &Value) -> Content {
+    let number = service["Meta"][WRITE_META_KEY].as_str().and_then(|number| number.parse().ok());
     number.map_or(Content::Damaged, Content::Write)
 }
 
@@ -171,22 +183,25 @@ mod tests {
 
     #[test]
     fn parses_each_response_into_views() {
-        let held = |source, answer| {
-            let read = views(source, &answer).unwrap();
-            read.into_iter().map(|view| (view.table, view.held)).collect::<Vec<_>>()
+        let contents = |source, response| {
+            let read = views(source, &response).unwrap();
+            read.into_iter().map(|view| (view.table, view.contents)).collect::<Vec<_>>()
         };
         let one =
             |table, name: &str, content| (table, BTreeMap::from([(name.to_owned(), content)]));
-        let value = STANDARD.encode(value::of(7));
-        let answer = json!([{ "Key": "k", "Value": value }]);
-        assert_eq!(held(KEYS, answer), [one(Table::Keys, "k", Content::Write(7))]);
-        let answer = json!([{ "Key": "k", "Value": null }]);
-        assert_eq!(held(KEYS, answer), [one(Table::Keys, "k", Content::Damaged)]);
-        let answer = json!({ "s": { "Meta": { "write": "8" } } });
-        assert_eq!(held(OWN, answer), [one(Table::Services, "s", Content::Write(8))]);
-        let answer = json!([{ "Service": { "ID": "n", "Meta": { "write": "9" } } }]);
-        assert_eq!(held(FOREIGN_HEALTH, answer), [one(Table::Nodes, "n", Content::Write(9))]);
-        let answer = json!({
+        let value = STANDARD.encode(value::for_write(7));
+        let response = json!([{ "Key": "k", "Value": value }]);
+        assert_eq!(contents(KEYS, response), [one(Table::Keys, "k", Content::Write(7))]);
+        let response = json!([{ "Key": "k", "Value": null }]);
+        assert_eq!(contents(KEYS, response), [one(Table::Keys, "k", Content::Damaged)]);
+        let response = json!({ "s": { "Meta": { "write": "8" } } });
+        assert_eq!(
+            contents(AGENT_SERVICES, response),
+            [one(Table::Services, "s", Content::Write(8))]
+        );
+        let response = json!([{ "Service": { "ID": "n", "Meta": { "write": "9" } } }]);
+        assert_eq!(contents(FOREIGN_HEALTH, response), [one(Table::Nodes, "n", Content::Write(9))]);
+        let response = json!({
             "consul": [], "storm-local": ["s=8"], "storm-foreign": ["n=9"], "storm-shared-1-2": ["i=10"],
         });
         let all = [
@@ -194,7 +209,7 @@ mod tests {
             one(Table::Nodes, "n", Content::Write(9)),
             one(Table::Shared, "i", Content::Write(10)),
         ];
-        assert_eq!(held(CATALOG, answer), all);
+        assert_eq!(contents(CATALOG, response), all);
         assert!(views(KEYS, &json!({})).is_err());
     }
 }

@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::ledger::{Content, Table};
-use super::view::{FOREIGN, LOCAL, WRITE};
+use super::view::{FOREIGN, LOCAL, WRITE_META_KEY};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Kind {
@@ -12,8 +12,8 @@ pub(super) enum Kind {
     Register,
     Deregister,
     Node,
-    Share,
-    Unshare,
+    RegisterExported,
+    DeregisterExported,
 }
 
 impl Kind {
@@ -23,20 +23,20 @@ impl Kind {
         Self::Register,
         Self::Deregister,
         Self::Node,
-        Self::Share,
-        Self::Unshare,
+        Self::RegisterExported,
+        Self::DeregisterExported,
     ];
 
     /// Returns the label used in the report.
-    pub(super) fn noun(self) -> &'static str {
+    pub(super) fn label(self) -> &'static str {
         match self {
             Self::Put => "key puts",
             Self::Delete => "key deletes",
             Self::Register => "service registrations",
             Self::Deregister => "service deregistrations",
             Self::Node => "node registrations",
-            Self::Share => "instance registrations",
-            Self::Unshare => "instance deregistrations",
+            Self::RegisterExported => "instance registrations",
+            Self::DeregisterExported => "instance deregistrations",
         }
     }
 }
@@ -71,7 +71,7 @@ impl Write {
         let body = json!({
             "ID": name, "Name": LOCAL, "Port": 1000,
             "Tags": [format!("{name}={number}")],
-            "Meta": { WRITE: number.to_string() },
+            "Meta": { WRITE_META_KEY: number.to_string() },
         });
         let (path, body) = ("/v1/agent/service/register".to_owned(), body.to_string());
         let (kind, content) = (Kind::Register, Content::Write(number));
@@ -92,7 +92,7 @@ impl Write {
             "Service": {
                 "ID": name, "Service": FOREIGN, "Port": 1000,
                 "Tags": [format!("{name}={number}")],
-                "Meta": { WRITE: number.to_string() },
+                "Meta": { WRITE_META_KEY: number.to_string() },
             },
         });
         let (path, body) = ("/v1/catalog/register".to_owned(), body.to_string());
@@ -101,35 +101,35 @@ impl Write {
     }
 
     /// Registers an instance of an exported service. Its port and health are derived from `number`.
-    pub(super) fn share(service: &str, instance: u64, number: u64) -> Self {
+    pub(super) fn register_exported(service: &str, instance: u64, number: u64) -> Self {
         let name = format!("{service}-{instance}");
         let status = ["passing", "warning", "critical"][(number % 3) as usize];
         let body = json!({
-            "Node": rack(instance), "Address": format!("192.0.2.{}", 10 + instance),
+            "Node": instance_node(instance), "Address": format!("192.0.2.{}", 10 + instance),
             "Service": {
                 "ID": name, "Service": service, "Address": format!("198.51.100.{instance}"),
                 "Port": 1000 + number % 60_000,
                 "Tags": [format!("{name}={number}")],
-                "Meta": { WRITE: number.to_string() },
+                "Meta": { WRITE_META_KEY: number.to_string() },
             },
             "Check": { "CheckID": format!("{name}-up"), "Name": "up", "Status": status, "ServiceID": name },
         });
         let (path, body) = ("/v1/catalog/register".to_owned(), body.to_string());
-        let (kind, content) = (Kind::Share, Content::Write(number));
+        let (kind, content) = (Kind::RegisterExported, Content::Write(number));
         Self { kind, table: Table::Shared, name, content, method: "PUT", path, body }
     }
 
     /// Deregisters an instance of an exported service.
-    pub(super) fn unshare(service: &str, instance: u64) -> Self {
+    pub(super) fn deregister_exported(service: &str, instance: u64) -> Self {
         let name = format!("{service}-{instance}");
-        let body = json!({ "Node": rack(instance), "ServiceID": name }).to_string();
+        let body = json!({ "Node": instance_node(instance), "ServiceID": name }).to_string();
         let path = "/v1/catalog/deregister".to_owned();
-        let (kind, content) = (Kind::Unshare, Content::Absent);
+        let (kind, content) = (Kind::DeregisterExported, Content::Absent);
         Self { kind, table: Table::Shared, name, content, method: "PUT", path, body }
     }
 }
 
 /// Returns the node that hosts instance number `instance` of every service.
-fn rack(instance: u64) -> String {
+fn instance_node(instance: u64) -> String {
     format!("storm-rack-{instance}")
 }

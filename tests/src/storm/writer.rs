@@ -25,13 +25,13 @@ pub(super) struct Writer {
     /// Number of exported services it maintains.
     shared: u64,
     /// Sequence number of the latest write.
-    last: u64,
+    last_write: u64,
     pub(super) ledger: Ledger,
     /// Acknowledged writes by kind.
     pub(super) acknowledged: BTreeMap<Kind, u64>,
     /// Number of rejected writes.
-    pub(super) refused: u64,
-    pub(super) refusal: Option<String>,
+    pub(super) rejected: u64,
+    pub(super) first_rejection: Option<String>,
 }
 
 impl Writer {
@@ -41,34 +41,34 @@ impl Writer {
             number,
             random: Random::seeded(seed),
             shared,
-            last: 0,
+            last_write: 0,
             ledger: Ledger::default(),
             acknowledged: BTreeMap::new(),
-            refused: 0,
-            refusal: None,
+            rejected: 0,
+            first_rejection: None,
         }
     }
 
     /// Writes until a request gets no response or the receiver is dropped. Reports on the channel
     /// whether each write was acknowledged.
-    pub(super) fn write(mut self, port: u16, tell: &SyncSender<bool>) -> Self {
+    pub(super) fn write(mut self, port: u16, ack_tx: &SyncSender<bool>) -> Self {
         loop {
-            let write = self.draw();
+            let write = self.next_write();
             let Ok(acknowledged) = self.send(port, &write) else { return self };
-            if tell.send(acknowledged).is_err() {
+            if ack_tx.send(acknowledged).is_err() {
                 return self;
             }
         }
     }
 
     /// Registers every instance of its exported services.
-    pub(super) fn share_all(&mut self, port: u16) -> Result<(), String> {
+    pub(super) fn register_all_exported(&mut self, port: u16) -> Result<(), String> {
         for number in 0..self.shared * INSTANCES {
-            self.last += 1;
+            self.last_write += 1;
             let service = self.service(number / INSTANCES);
-            let write = Write::share(&service, number % INSTANCES, self.last);
+            let write = Write::register_exported(&service, number % INSTANCES, self.last_write);
             if !self.send(port, &write)? {
-                return Err(self.refusal.clone().unwrap_or_default());
+                return Err(self.first_rejection.clone().unwrap_or_default());
             }
         }
         Ok(())
@@ -83,69 +83,75 @@ impl Writer {
     fn send(&mut self, port: u16, write: &Write) -> Result<bool, String> {
         let Write { kind, table, name, content, method, path, body } = write;
         self.ledger.send(*table, name, *content);
-        let answer = http::request(port, method, path, body)?;
-        let says_true =
-            matches!(kind, Kind::Register | Kind::Deregister) || answer.body.trim() == "true";
-        let acknowledged = answer.status == 200 && says_true;
+        let response = http::request(port, method, path, body)?;
+        let body_ok =
+            matches!(kind, Kind::Register | Kind::Deregister) || response.body.trim() == "true";
+        let acknowledged = response.status == 200 && body_ok;
         if acknowledged {
             self.ledger.acknowledge(*table, name, *content);
             *self.acknowledged.entry(*kind).or_default() += 1;
         } else {
-            self.refused += 1;
-            let body = answer.body.trim();
-            self.refusal
-                .get_or_insert_with(|| format!("{method} {path}: {} {body}", answer.status));
+            self.rejected += 1;
+            let body = response.body.trim();
+            self.first_rejection
+                .get_or_insert_with(|| format!("{method} {path}: {} {body}", response.status));
         }
         Ok(acknowledged)
     }
 
-    fn draw(&mut self) -> Write {
-        self.last += 1;
-        let last = self.last;
+    fn next_write(&mut self) -> Write {
+        self.last_write += 1;
+        let last_write = self.last_write;
         // Rewrite these first, so that no name stays uncertain for more than a round.
         if let Some(name) = self.ledger.uncertain(Table::Services).map(str::to_owned) {
-            return Write::register(name, last);
+            return Write::register(name, last_write);
         }
         if self.shared > 0 && self.random.below(2) == 0 {
-            return self.draw_shared();
+            return self.next_exported_write();
         }
         match self.random.below(100) {
-            0..45 => Write::put(self.again("key", KEYS), last, value::of(last)),
-            45..55 => Write::put(self.once("key"), last, value::of_once(last)),
-            55..65 => Write::delete(self.again("key", KEYS)),
+            0..45 => {
+                Write::put(self.reused_name("key", KEYS), last_write, value::for_write(last_write))
+            }
+            45..55 => Write::put(
+                self.unique_name("key"),
+                last_write,
+                value::for_permanent_key(last_write),
+            ),
+            55..65 => Write::delete(self.reused_name("key", KEYS)),
             65..81 => {
-                let name = self.again("service", SERVICES);
+                let name = self.reused_name("service", SERVICES);
                 if self.ledger.is_present(Table::Services, &name) && self.random.below(3) == 0 {
                     Write::deregister(name)
                 } else {
-                    Write::register(name, last)
+                    Write::register(name, last_write)
                 }
             }
-            81..82 => Write::register(self.once("service"), last),
-            82..98 => Write::node(self.again("node", NODES), last),
-            _ => Write::node(self.once("node"), last),
+            81..82 => Write::register(self.unique_name("service"), last_write),
+            82..98 => Write::node(self.reused_name("node", NODES), last_write),
+            _ => Write::node(self.unique_name("node"), last_write),
         }
     }
 
-    fn draw_shared(&mut self) -> Write {
+    fn next_exported_write(&mut self) -> Write {
         let (service, instance) = (self.random.below(self.shared), self.random.below(INSTANCES));
         let service = self.service(service);
-        let write = Write::share(&service, instance, self.last);
+        let write = Write::register_exported(&service, instance, self.last_write);
         if self.ledger.is_present(Table::Shared, &write.name) && self.random.below(3) == 0 {
-            Write::unshare(&service, instance)
+            Write::deregister_exported(&service, instance)
         } else {
             write
         }
     }
 
     /// Picks one of `count` names that are overwritten repeatedly.
-    fn again(&mut self, noun: &str, count: u64) -> String {
-        format!("storm-{noun}-{}-{}", self.number, self.random.below(count))
+    fn reused_name(&mut self, kind: &str, count: u64) -> String {
+        format!("storm-{kind}-{}-{}", self.number, self.random.below(count))
     }
 
     /// Returns a name that is written only once and must survive all later rounds.
-    fn once(&self, noun: &str) -> String {
-        format!("storm-{noun}-{}-once-{}", self.number, self.last)
+    fn unique_name(&self, kind: &str) -> String {
+        format!("storm-{kind}-{}-once-{}", self.number, self.last_write)
     }
 
     fn service(&self, service: u64) -> String {
@@ -160,23 +166,23 @@ mod tests {
 
     #[test]
     fn same_seed_yields_same_writes_of_every_kind() {
-        let draw = |seed| {
+        let next_write = |seed| {
             let mut writer = Writer::new(3, seed, 2);
-            let drawn = (0..300).map(|_| {
-                let write = writer.draw();
+            let writes = (0..300).map(|_| {
+                let write = writer.next_write();
                 writer.ledger.acknowledge(write.table, &write.name, write.content);
                 (write.kind, write.name)
             });
-            drawn.collect::<Vec<_>>()
+            writes.collect::<Vec<_>>()
         };
-        let drawn = draw(1);
-        assert_eq!(drawn, draw(1));
-        assert_ne!(drawn, draw(2));
+        let writes = next_write(1);
+        assert_eq!(writes, next_write(1));
+        assert_ne!(writes, next_write(2));
         for kind in Kind::ALL {
-            assert!(drawn.iter().any(|(drawn, _)| *drawn == kind), "{kind:?}");
+            assert!(writes.iter().any(|(writes, _)| *writes == kind), "{kind:?}");
         }
         assert!(
-            drawn.iter().all(|(_, name)| name.contains("-3-")),
+            writes.iter().all(|(_, name)| name.contains("-3-")),
             "a writer must only use its own names"
         );
     }
@@ -185,7 +191,7 @@ mod tests {
     fn unacknowledged_service_is_rewritten_first() {
         let mut writer = Writer::new(0, 1, 0);
         writer.ledger.send(Table::Services, "s", Content::Absent);
-        let write = writer.draw();
+        let write = writer.next_write();
         assert_eq!((write.kind, write.name.as_str()), (Kind::Register, "s"));
     }
 }

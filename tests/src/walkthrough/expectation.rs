@@ -50,7 +50,7 @@ enum Condition {
 
 impl Expectation {
     /// Sets the output shown on the page.
-    pub(super) fn show(&mut self, text: &str) -> Result<(), String> {
+    pub(super) fn set_shown_output(&mut self, text: &str) -> Result<(), String> {
         if self.conditions.iter().any(|condition| matches!(condition, Condition::Shown(_))) {
             return Err("the preceding command already has an output block".to_owned());
         }
@@ -64,7 +64,7 @@ impl Expectation {
             let (verb, rest) = line.split_once(' ').unwrap_or((line, ""));
             let rest = rest.trim();
             match verb {
-                "within" => self.within = Some(seconds(rest)?),
+                "within" => self.within = Some(parse_seconds(rest)?),
                 "exit" => {
                     self.exit = rest.parse().map_err(|_| format!("`{line}`: invalid exit code"))?
                 }
@@ -79,7 +79,7 @@ impl Expectation {
 
     /// Fails with the first unmet expectation. `replace` substitutes this run's names into the
     /// expected text.
-    pub(super) fn judge(
+    pub(super) fn check(
         &self,
         output: &Output,
         replace: impl Fn(&str) -> String,
@@ -88,11 +88,11 @@ impl Expectation {
             let code = output.code.map_or_else(|| "a signal".to_owned(), |code| code.to_string());
             return Err(format!("expected exit code {}, got {code}", self.exit));
         }
-        self.conditions.iter().try_for_each(|condition| condition.judge(output, &replace))
+        self.conditions.iter().try_for_each(|condition| condition.check(output, &replace))
     }
 }
 
-fn seconds(text: &str) -> Result<Duration, String> {
+fn parse_seconds(text: &str) -> Result<Duration, String> {
     let number = text.strip_suffix('s').and_then(|number| number.parse().ok());
     number
         .map(Duration::from_secs)
@@ -123,13 +123,16 @@ fn condition(verb: &str, rest: &str) -> Option<Condition> {
 }
 
 impl Condition {
-    fn judge(&self, output: &Output, replace: impl Fn(&str) -> String) -> Result<(), String> {
+    fn check(&self, output: &Output, replace: impl Fn(&str) -> String) -> Result<(), String> {
         let stdout = output.stdout.as_str();
-        let (holds, promise) = match self {
+        let (satisfied, message) = match self {
             Self::Shown(text) => {
                 let text = replace(text);
                 let printed = if stdout.trim().is_empty() { &output.stderr } else { stdout };
-                (shown::fits(&text, printed), format!("the page shows different output:\n{text}"))
+                (
+                    shown::output_matches(&text, printed),
+                    format!("the page shows different output:\n{text}"),
+                )
             }
             Self::Contains(text) => {
                 let text = replace(text);
@@ -153,19 +156,19 @@ impl Condition {
             }
             Self::Row(columns) => {
                 let columns: Vec<String> = columns.iter().map(|column| replace(column)).collect();
-                let holds = stdout.lines().any(|line| row_fits(line, &columns));
-                (holds, format!("expected a row: {}", columns.join(" ")))
+                let satisfied = stdout.lines().any(|line| row_matches(line, &columns));
+                (satisfied, format!("expected a row: {}", columns.join(" ")))
             }
             Self::JsonIs(..) | Self::JsonCount(..) | Self::JsonAbsent(..) => {
                 let value = serde_json::from_str(stdout)
                     .map_err(|e| format!("the output is not valid JSON: {e}"))?;
-                self.judge_json(&value, replace)?
+                self.check_json(&value, replace)?
             }
         };
-        if holds { Ok(()) } else { Err(promise) }
+        if satisfied { Ok(()) } else { Err(message) }
     }
 
-    fn judge_json(
+    fn check_json(
         &self,
         value: &Value,
         replace: impl Fn(&str) -> String,
@@ -173,10 +176,10 @@ impl Condition {
         Ok(match self {
             Self::JsonIs(path, expected) => {
                 let (path, expected) = (replace(path), replace(expected));
-                let wanted: Value = serde_json::from_str(&expected)
+                let expected_value: Value = serde_json::from_str(&expected)
                     .map_err(|e| format!("invalid JSON {expected} in the page: {e}"))?;
                 (
-                    select(value, &path).contains(&&wanted),
+                    select(value, &path).contains(&&expected_value),
                     format!("expected {path} to be {expected}"),
                 )
             }
@@ -187,9 +190,10 @@ impl Condition {
                     Value::Object(fields) => Some(fields.len()),
                     _ => None,
                 };
-                let holds = select(value, &path).iter().any(|value| length(value) == Some(*count));
-                let place = if path == "." { "the response" } else { &path };
-                (holds, format!("expected {place} to have {count} entries"))
+                let satisfied =
+                    select(value, &path).iter().any(|value| length(value) == Some(*count));
+                let subject = if path == "." { "the response" } else { &path };
+                (satisfied, format!("expected {subject} to have {count} entries"))
             }
             Self::JsonAbsent(path) => {
                 let path = replace(path);
@@ -200,7 +204,7 @@ impl Condition {
     }
 }
 
-fn row_fits(line: &str, columns: &[String]) -> bool {
+fn row_matches(line: &str, columns: &[String]) -> bool {
     let words: Vec<&str> = line.split_whitespace().collect();
     words.len() >= columns.len()
         && columns.iter().zip(words).all(|(column, word)| column == "*" || column == word)
@@ -210,15 +214,15 @@ fn row_fits(line: &str, columns: &[String]) -> bool {
 mod tests {
     use super::*;
 
-    fn read(body: &str) -> Result<Expectation, String> {
+    fn parse(body: &str) -> Result<Expectation, String> {
         let mut expectation = Expectation::default();
         expectation.add(body).map(|()| expectation)
     }
 
-    fn judge(body: &str, code: i32, stdout: &str, stderr: &str) -> Result<(), String> {
+    fn check(body: &str, code: i32, stdout: &str, stderr: &str) -> Result<(), String> {
         let output =
             Output { code: Some(code), stdout: stdout.to_owned(), stderr: stderr.to_owned() };
-        read(body).unwrap().judge(&output, |text| text.replace("$A", "amber"))
+        parse(body).unwrap().check(&output, |text| text.replace("$A", "amber"))
     }
 
     #[test]
@@ -236,40 +240,40 @@ mod tests {
             ("json 1.Name absent", json, r#"[{}, {"Name": "x"}]"#),
             ("json . count 0", "{}", "no json"),
         ] {
-            assert_eq!(judge(body, 0, good, ""), Ok(()), "{body}");
-            assert!(judge(body, 0, bad, "").is_err(), "{body}");
+            assert_eq!(check(body, 0, good, ""), Ok(()), "{body}");
+            assert!(check(body, 0, bad, "").is_err(), "{body}");
         }
-        assert_eq!(judge("stderr $A", 0, "", "see amber"), Ok(()));
-        assert!(judge("stderr $A", 0, "amber", "").is_err());
+        assert_eq!(check("stderr $A", 0, "", "see amber"), Ok(()));
+        assert!(check("stderr $A", 0, "amber", "").is_err());
     }
 
     #[test]
     fn shown_output_matches_stdout_or_else_stderr() {
         let mut expectation = Expectation::default();
-        expectation.show("x is …\n").unwrap();
-        assert!(expectation.show("y").is_err());
-        let judge = |stdout: &str, stderr: &str| {
+        expectation.set_shown_output("x is …\n").unwrap();
+        assert!(expectation.set_shown_output("y").is_err());
+        let check = |stdout: &str, stderr: &str| {
             let (stdout, stderr) = (stdout.to_owned(), stderr.to_owned());
             let output = Output { code: Some(0), stdout, stderr };
-            expectation.judge(&output, |text| text.replace('x', "amber")).is_ok()
+            expectation.check(&output, |text| text.replace('x', "amber")).is_ok()
         };
-        assert!(judge("amber is good\n", "a remark"));
-        assert!(judge("", "amber is bad\n"));
-        assert!(!judge("cedar\n", "amber is bad\n"));
+        assert!(check("amber is good\n", "a remark"));
+        assert!(check("", "amber is bad\n"));
+        assert!(!check("cedar\n", "amber is bad\n"));
     }
 
     #[test]
     fn checks_exit_code() {
-        assert!(judge("empty", 1, "", "").is_err());
-        assert_eq!(judge("exit 1\nempty", 1, "", ""), Ok(()));
-        assert!(judge("exit 1", 0, "", "").is_err());
+        assert!(check("empty", 1, "", "").is_err());
+        assert_eq!(check("exit 1\nempty", 1, "", ""), Ok(()));
+        assert!(check("exit 1", 0, "", "").is_err());
     }
 
     #[test]
     fn parses_timeout_and_rejects_invalid_lines() {
-        assert_eq!(read(" within 20s\nempty").unwrap().within, Some(Duration::from_secs(20)));
+        assert_eq!(parse(" within 20s\nempty").unwrap().within, Some(Duration::from_secs(20)));
         for body in ["within soon", "exit well", "contains", "json x", "json x like y", "frobs"] {
-            assert!(read(body).is_err(), "{body}");
+            assert!(parse(body).is_err(), "{body}");
         }
     }
 }

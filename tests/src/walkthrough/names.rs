@@ -14,30 +14,30 @@ pub(super) struct Names(BTreeMap<String, String>);
 impl Names {
     /// Replaces each number with a free port. Words get a random suffix, which preserves the sort
     /// order shown on the page.
-    pub(super) fn draw(page: &Page, seed: u64) -> Self {
+    pub(super) fn generate(page: &Page, seed: u64) -> Self {
         let mut random = Random::seeded(seed);
-        let draw = |shown: &String| {
-            let drawn = if shown.parse::<u16>().is_ok() {
-                ports::one().to_string()
+        let generate = |shown: &String| {
+            let replacement = if shown.parse::<u16>().is_ok() {
+                ports::free_port().to_string()
             } else {
                 format!("{shown}-{:04x}", random.below(0x10000))
             };
-            (shown.clone(), drawn)
+            (shown.clone(), replacement)
         };
-        Self(page.names.iter().map(draw).collect())
+        Self(page.names.iter().map(generate).collect())
     }
 
     /// Formats all replacements on one line.
     pub(super) fn listing(&self) -> String {
         let pairs: Vec<String> =
-            self.0.iter().map(|(shown, drawn)| format!("{shown}={drawn}")).collect();
+            self.0.iter().map(|(shown, replacement)| format!("{shown}={replacement}")).collect();
         pairs.join(" ")
     }
 
     /// Returns the environment variables of `terminal`.
     pub(super) fn environment(&self, page: &Page, terminal: &str) -> Vec<(String, String)> {
-        let own = page.env.iter().filter(|(of, _, _)| of == terminal);
-        own.map(|(_, name, value)| (name.clone(), self.replace(value))).collect()
+        let variables = page.env.iter().filter(|(owner, _, _)| owner == terminal);
+        variables.map(|(_, name, value)| (name.clone(), self.replace(value))).collect()
     }
 
     /// Substitutes this run's names in `text`, matching whole words only.
@@ -45,14 +45,14 @@ impl Names {
         let mut replaced = String::with_capacity(text.len());
         let mut rest = text;
         while let Some(next) = rest.chars().next() {
-            let inside = replaced.ends_with(|c: char| c.is_ascii_alphanumeric());
-            let found = self.0.iter().filter(|_| !inside).find(|(shown, _)| {
+            let mid_word = replaced.ends_with(|c: char| c.is_ascii_alphanumeric());
+            let found = self.0.iter().filter(|_| !mid_word).find(|(shown, _)| {
                 rest.strip_prefix(shown.as_str())
                     .is_some_and(|after| !after.starts_with(|c: char| c.is_ascii_alphanumeric()))
             });
             let length = match found {
-                Some((shown, drawn)) => {
-                    replaced.push_str(drawn);
+                Some((shown, replacement)) => {
+                    replaced.push_str(replacement);
                     shown.len()
                 }
                 None => {
@@ -77,14 +77,14 @@ mod tests {
             env: vec![("Terminal 1".to_owned(), "ADDR".to_owned(), "127.0.0.1:9001".to_owned())],
             steps: Vec::new(),
         };
-        let names = Names::draw(&page, 1);
+        let names = Names::generate(&page, 1);
         let text = names.replace("backend:9001:backend-1:backends:19001");
         let parts: Vec<&str> = text.split(':').collect();
         assert!(parts[0].starts_with("backend-") && parts[0].len() == 12, "{text}");
         assert!(parts[1].parse::<u16>().is_ok_and(|port| port != 9001), "{text}");
         assert_eq!(parts[2], format!("{}-1", parts[0]));
         assert_eq!(parts[3..], ["backends", "19001"]);
-        assert_eq!(parts[0], Names::draw(&page, 1).replace("backend"));
+        assert_eq!(parts[0], Names::generate(&page, 1).replace("backend"));
         let address = ("ADDR".to_owned(), format!("127.0.0.1:{}", parts[1]));
         assert_eq!(names.environment(&page, "Terminal 1"), [address]);
         assert_eq!(names.environment(&page, "Terminal 2"), []);

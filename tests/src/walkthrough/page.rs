@@ -55,22 +55,22 @@ pub(super) enum Action {
 
 /// Context collected from the text before a block.
 #[derive(Debug, Default)]
-struct Above {
+struct Preamble {
     /// The last non-blank line of text.
     label: String,
     not_run: bool,
 }
 
 /// Parses the page. Errors include the line number.
-pub(super) fn read(text: &str) -> Result<Page, String> {
+pub(super) fn parse(text: &str) -> Result<Page, String> {
     let mut page = Page::default();
-    let (mut section, mut above) = (String::new(), Above::default());
+    let (mut section, mut preamble) = (String::new(), Preamble::default());
     let mut lines = text.lines().enumerate().map(|(at, line)| (at + 1, line));
     while let Some((number, line)) = lines.next() {
         let at = |e: String| format!("line {number}: {e}");
         if let Some(heading) = line.strip_prefix("## ") {
             section = heading.trim().to_owned();
-            above = Above::default();
+            preamble = Preamble::default();
         } else if let Some(language) = line.strip_prefix("```") {
             let mut block = String::new();
             loop {
@@ -80,9 +80,9 @@ pub(super) fn read(text: &str) -> Result<Page, String> {
                     None => return Err(at("the block is never closed".to_owned())),
                 }
             }
-            let above = std::mem::take(&mut above);
-            if !above.not_run {
-                page.add(language.trim(), &above.label, block, &section, number).map_err(at)?;
+            let preamble = std::mem::take(&mut preamble);
+            if !preamble.not_run {
+                page.add(language.trim(), &preamble.label, block, &section, number).map_err(at)?;
             }
         } else if let Some(rest) = line.strip_prefix("<!--") {
             let mut comment = rest.to_owned();
@@ -92,10 +92,10 @@ pub(super) fn read(text: &str) -> Result<Page, String> {
                 comment.extend(["\n", line]);
             }
             let comment = comment.split("-->").next().unwrap_or_default().trim();
-            above.not_run |= comment == "not run";
-            page.remark(comment).map_err(at)?;
+            preamble.not_run |= comment == "not run";
+            page.add_comment(comment).map_err(at)?;
         } else if !line.trim().is_empty() {
-            line.trim().clone_into(&mut above.label);
+            line.trim().clone_into(&mut preamble.label);
         }
     }
     Ok(page)
@@ -130,7 +130,7 @@ impl Page {
                     .ok_or("missing file name; add a line above such as **`NAME`**")?;
                 Action::File { name: name.to_owned(), text }
             }
-            "text" => return self.expectation()?.show(&text),
+            "text" => return self.expectation()?.set_shown_output(&text),
             other => return Err(format!("unsupported block type `{other}`")),
         };
         self.steps.push(Step { section: section.to_owned(), line, action });
@@ -138,7 +138,7 @@ impl Page {
     }
 
     /// Applies the directive in an HTML comment, if any.
-    fn remark(&mut self, comment: &str) -> Result<(), String> {
+    fn add_comment(&mut self, comment: &str) -> Result<(), String> {
         if let Some(names) = comment.strip_prefix("drawn anew:") {
             self.names.extend(names.split_whitespace().map(str::to_owned));
         } else if let Some(conditions) = comment.strip_prefix("expect") {
@@ -157,10 +157,11 @@ impl Page {
 }
 
 fn command(terminal: String, text: String) -> Result<Action, String> {
-    let Some(stays) = text.trim_end().strip_suffix('&') else {
+    let Some(background) = text.trim_end().strip_suffix('&') else {
         return Ok(Action::Command { terminal, text, expectation: Expectation::default() });
     };
-    let parts = stays.trim_end().strip_suffix(".log 2>&1").and_then(|rest| rest.rsplit_once(" > "));
+    let parts =
+        background.trim_end().strip_suffix(".log 2>&1").and_then(|rest| rest.rsplit_once(" > "));
     let (text, name) = parts.ok_or("write a background process as `COMMAND > NAME.log 2>&1 &`")?;
     Ok(Action::Process { terminal, text: text.to_owned(), name: name.to_owned() })
 }
@@ -187,7 +188,7 @@ mod tests {
 
     #[test]
     fn parses_names_files_commands_and_processes() {
-        let page = read(PAGE).unwrap();
+        let page = parse(PAGE).unwrap();
         assert_eq!(page.names, ["x", "81"]);
         assert_eq!(page.env, [("Terminal 1".into(), "ADDR".into(), "127.0.0.1:81".into())]);
         assert_eq!(page.steps.len(), 3);
@@ -217,7 +218,7 @@ mod tests {
             ("```sh names\n```\n", "line 1", "`sh names`"),
             ("**Terminal 1**\n```sh\nls\n```\n<!-- expect\nfrobs x\n-->\n", "line 5", "frobs"),
         ] {
-            let error = read(text).unwrap_err();
+            let error = parse(text).unwrap_err();
             assert!(error.starts_with(line) && error.contains(why), "{text:?}: {error}");
         }
     }

@@ -39,7 +39,7 @@ pub struct Outcome {
 
 /// A failed run.
 #[derive(Debug)]
-pub struct Stop {
+pub struct Failure {
     /// Heading of the section that failed, or empty before the first one.
     pub section: String,
     pub reason: String,
@@ -47,7 +47,7 @@ pub struct Stop {
     pub logs: Option<PathBuf>,
 }
 
-impl fmt::Display for Stop {
+impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { section, reason, .. } = self;
         if section.is_empty() {
@@ -58,35 +58,35 @@ impl fmt::Display for Stop {
     }
 }
 
-impl std::error::Error for Stop {}
+impl std::error::Error for Failure {}
 
 /// Runs the page, writing a transcript to `out`. All processes are killed on return unless `keep`
 /// is set.
-pub fn run(settings: &Settings, out: &mut dyn Write) -> Result<Outcome, Stop> {
-    let early = |reason: String| Stop { section: String::new(), reason, logs: None };
-    let page = page::read(&settings.page).map_err(early)?;
-    let mut walk = Walk::prepare(settings, &page, out).map_err(early)?;
-    let listing = walk.names.listing();
-    walk.say(&listing);
+pub fn run(settings: &Settings, out: &mut dyn Write) -> Result<Outcome, Failure> {
+    let setup_failure = |reason: String| Failure { section: String::new(), reason, logs: None };
+    let page = page::parse(&settings.page).map_err(setup_failure)?;
+    let mut runner = Runner::prepare(settings, &page, out).map_err(setup_failure)?;
+    let listing = runner.names.listing();
+    runner.print(&listing);
     let mut section = "";
     for step in &page.steps {
         if step.section != section {
             section = &step.section;
-            walk.say(&format!("\n### {section}"));
+            runner.print(&format!("\n### {section}"));
         }
-        if let Err(reason) = walk.take(step) {
-            let reason = format!("line {}: {reason}{}", step.line, walk.last_words());
-            let logs = Some(walk.scratch.folder().to_path_buf());
-            return Err(Stop { section: section.to_owned(), reason, logs });
+        if let Err(reason) = runner.run_step(step) {
+            let reason = format!("line {}: {reason}{}", step.line, runner.log_tails());
+            let logs = Some(runner.scratch.dir().to_path_buf());
+            return Err(Failure { section: section.to_owned(), reason, logs });
         }
     }
     if settings.keep {
-        walk.leave_running().map_err(early)?;
+        runner.leave_running().map_err(setup_failure)?;
     }
-    Ok(Outcome { commands: walk.commands })
+    Ok(Outcome { commands: runner.commands })
 }
 
-struct Walk<'a> {
+struct Runner<'a> {
     settings: &'a Settings,
     page: &'a Page,
     names: Names,
@@ -97,7 +97,7 @@ struct Walk<'a> {
     out: &'a mut dyn Write,
 }
 
-impl<'a> Walk<'a> {
+impl<'a> Runner<'a> {
     fn prepare(
         settings: &'a Settings,
         page: &'a Page,
@@ -106,22 +106,22 @@ impl<'a> Walk<'a> {
         let scratch = Scratch::new("walkthrough")
             .map_err(|e| format!("cannot create a temporary directory: {e}"))?;
         let programs = scratch.path("bin");
-        programs_folder(&programs, settings).map_err(|e| format!("{}: {e}", programs.display()))?;
-        let shell = Shell::new(scratch.folder(), &programs)?;
-        let names = Names::draw(page, settings.seed);
+        create_bin_dir(&programs, settings).map_err(|e| format!("{}: {e}", programs.display()))?;
+        let shell = Shell::new(scratch.dir(), &programs)?;
+        let names = Names::generate(page, settings.seed);
         Ok(Self { settings, page, names, shell, processes: Vec::new(), scratch, commands: 0, out })
     }
 
     /// Writes a transcript line, ignoring errors such as a closed pipe.
-    fn say(&mut self, text: &str) {
+    fn print(&mut self, text: &str) {
         drop(writeln!(self.out, "{text}"));
     }
 
-    fn take(&mut self, step: &Step) -> Result<(), String> {
+    fn run_step(&mut self, step: &Step) -> Result<(), String> {
         match &step.action {
             Action::File { name, text } => {
                 let text = self.names.replace(text);
-                self.say(&format!("\n{name}:\n{}", indent(&text)));
+                self.print(&format!("\n{name}:\n{}", indent(&text)));
                 self.scratch.write(name, &text).map(drop).map_err(|e| format!("{name}: {e}"))
             }
             Action::Process { terminal, text, name } => self.start(terminal, text, name),
@@ -139,7 +139,7 @@ impl<'a> Walk<'a> {
 
     fn start(&mut self, terminal: &str, text: &str, name: &str) -> Result<(), String> {
         let text = self.names.replace(text);
-        self.say(&format!("\n{terminal}$ {text} &"));
+        self.print(&format!("\n{terminal}$ {text} &"));
         let command = self.shell.command(&format!("exec {text}"), &self.environment(terminal));
         let process = self
             .scratch
@@ -157,22 +157,22 @@ impl<'a> Walk<'a> {
         expectation: &Expectation,
     ) -> Result<(), String> {
         let text = self.names.replace(text.trim());
-        self.say(&format!("\n{terminal}$ {text}"));
+        self.print(&format!("\n{terminal}$ {text}"));
         let env = self.environment(terminal);
         let mut last = Output::default();
         let within = expectation.within.unwrap_or_default();
         let verdict = poll::until(within, || {
-            if let Some(reason) = self.somebody_ended() {
+            if let Some(reason) = self.exited_process() {
                 // Retrying cannot fix this.
                 return Ok(Err(reason));
             }
             last = self.shell.run(&text, &env)?;
-            expectation.judge(&last, |words| self.names.replace(words)).map(Ok)
+            expectation.check(&last, |text| self.names.replace(text)).map(Ok)
         });
         self.commands += 1;
-        self.say(&clip(&last.stdout));
+        self.print(&clip(&last.stdout));
         if !last.stderr.trim().is_empty() {
-            self.say(&clip(&last.stderr));
+            self.print(&clip(&last.stderr));
         }
         match (verdict, expectation.within) {
             (Ok(outcome), _) => outcome,
@@ -181,37 +181,37 @@ impl<'a> Walk<'a> {
         }
     }
 
-    fn somebody_ended(&mut self) -> Option<String> {
-        let ended = self
+    fn exited_process(&mut self) -> Option<String> {
+        let exited = self
             .processes
             .iter_mut()
-            .find_map(|process| Some((process.ended()?, process.name().to_owned())));
-        ended.map(|(status, name)| format!("{name} exited ({status})"))
+            .find_map(|process| Some((process.exit_status()?, process.name().to_owned())));
+        exited.map(|(status, name)| format!("{name} exited ({status})"))
     }
 
     /// Returns the log tails for a failure message and preserves the directory.
-    fn last_words(&mut self) -> String {
-        let mut words = String::new();
+    fn log_tails(&mut self) -> String {
+        let mut text = String::new();
         for process in &self.processes {
             let log = process.log();
             if !log.trim().is_empty() {
-                words.push_str(&format!(
+                text.push_str(&format!(
                     "\n--- {}\n{}",
                     process.log_path().display(),
                     log::tail(&log, 12)
                 ));
             }
         }
-        drop(self.scratch.leave_folder());
-        format!("{words}\n(all logs are kept in {})", self.scratch.folder().display())
+        drop(self.scratch.keep_dir());
+        format!("{text}\n(all logs are kept in {})", self.scratch.dir().display())
     }
 
     fn leave_running(&mut self) -> Result<(), String> {
-        self.scratch.leave_all().map_err(|e| format!("cannot leave everything running: {e}"))?;
-        let mut stop = Vec::new();
+        self.scratch.keep_all().map_err(|e| format!("cannot leave everything running: {e}"))?;
+        let mut pids = Vec::new();
         for process in &mut self.processes {
-            process.leave();
-            stop.push(process.id().to_string());
+            process.detach();
+            pids.push(process.id().to_string());
         }
         let mut lines = vec!["\nEverything is left running.".to_owned()];
         for (terminal, name, value) in &self.page.env {
@@ -222,22 +222,22 @@ impl<'a> Walk<'a> {
             }
         }
         lines.push(format!("the binary: export PATH={}:$PATH", self.scratch.path("bin").display()));
-        lines.push(format!("logs and data: {}", self.scratch.folder().display()));
+        lines.push(format!("logs and data: {}", self.scratch.dir().display()));
         lines.push(format!(
             "to stop: kill {} && rm -r {}",
-            stop.join(" "),
-            self.scratch.folder().display()
+            pids.join(" "),
+            self.scratch.dir().display()
         ));
-        self.say(&lines.join("\n"));
+        self.print(&lines.join("\n"));
         Ok(())
     }
 }
 
 /// Creates a directory containing `consul` and `serve-http`.
-fn programs_folder(folder: &Path, settings: &Settings) -> std::io::Result<()> {
-    std::fs::create_dir(folder)?;
-    symlink(&settings.consul, folder.join("consul"))?;
-    let serve_http = folder.join("serve-http");
+fn create_bin_dir(dir: &Path, settings: &Settings) -> std::io::Result<()> {
+    std::fs::create_dir(dir)?;
+    symlink(&settings.consul, dir.join("consul"))?;
+    let serve_http = dir.join("serve-http");
     std::fs::write(&serve_http, format!("#!/bin/sh\nexec {} \"$@\"\n", settings.serve_http))?;
     std::fs::set_permissions(&serve_http, std::fs::Permissions::from_mode(0o755))
 }
@@ -272,10 +272,10 @@ mod tests {
         }
     }
 
-    fn walk(page: &str) -> (Result<Outcome, Stop>, String) {
+    fn walk(page: &str) -> (Result<Outcome, Failure>, String) {
         let mut out = Vec::new();
         let outcome = run(&settings(page), &mut out);
-        if let Err(Stop { logs: Some(logs), .. }) = &outcome {
+        if let Err(Failure { logs: Some(logs), .. }) = &outcome {
             std::fs::remove_dir_all(logs).unwrap();
         }
         (outcome, String::from_utf8_lossy(&out).into_owned())
@@ -285,14 +285,14 @@ mod tests {
     fn runs_commands_with_randomized_names_and_prints_output() {
         let page = "<!-- drawn anew: x -->\n## One\n**Terminal 1**\n```sh\nconsul hello x\n```\n```text\nhello x\n```\n\
             **`f`**\n```hcl\nname = \"x\"\n```\n**Terminal 2**\n```sh\ncat f; serve-http 1\n```\n```text\nname = \"x\"\n```\n";
-        let (outcome, said) = walk(page);
-        assert_eq!(outcome.unwrap().commands, 2, "{said}");
-        let name = Names::draw(&page::read(page).unwrap(), 1).replace("x");
+        let (outcome, printed) = walk(page);
+        assert_eq!(outcome.unwrap().commands, 2, "{printed}");
+        let name = Names::generate(&page::parse(page).unwrap(), 1).replace("x");
         assert!(
-            said.contains(&format!("Terminal 1$ consul hello {name}\nhello {name}\n")),
-            "{said}"
+            printed.contains(&format!("Terminal 1$ consul hello {name}\nhello {name}\n")),
+            "{printed}"
         );
-        assert!(said.contains("### One"));
+        assert!(printed.contains("### One"));
     }
 
     #[test]
@@ -301,15 +301,16 @@ mod tests {
             format!("## {section}\n**Terminal 1**\n```sh\n{command}\n```\n```text\n{output}\n```\n")
         };
         let [good, never] = [step("Good", "consul x", "x"), step("Never", "touch never", "")];
-        let (outcome, said) = walk(&(good.clone() + &step("Bad", "echo y; exit 3", "y") + &never));
-        let stop = outcome.unwrap_err();
-        assert_eq!(stop.section, "Bad");
-        assert!(stop.to_string().contains("line 11: expected exit code 0, got 3"), "{stop}");
-        assert!(said.contains('y') && !said.contains("Never"), "{said}");
-        let stop = walk(&(good + &step("Bad", "echo y", "z"))).0.unwrap_err();
+        let (outcome, printed) =
+            walk(&(good.clone() + &step("Bad", "echo y; exit 3", "y") + &never));
+        let failure = outcome.unwrap_err();
+        assert_eq!(failure.section, "Bad");
+        assert!(failure.to_string().contains("line 11: expected exit code 0, got 3"), "{failure}");
+        assert!(printed.contains('y') && !printed.contains("Never"), "{printed}");
+        let failure = walk(&(good + &step("Bad", "echo y", "z"))).0.unwrap_err();
         assert!(
-            stop.to_string().contains("line 11: the page shows different output:\nz"),
-            "{stop}"
+            failure.to_string().contains("line 11: the page shows different output:\nz"),
+            "{failure}"
         );
     }
 
@@ -317,18 +318,18 @@ mod tests {
     fn exited_background_process_fails_the_run() {
         let page = "**Terminal 1**\n```sh\nsh -c 'echo last words' > a.log 2>&1 &\n```\n\
             **Terminal 1**\n```sh\nfalse\n```\n<!-- expect within 30s\nexit 0\n-->\n";
-        let stop = walk(page).0.unwrap_err();
-        assert!(stop.reason.contains("a exited"), "{stop}");
-        assert!(stop.reason.contains("last words"), "{stop}");
+        let failure = walk(page).0.unwrap_err();
+        assert!(failure.reason.contains("a exited"), "{failure}");
+        assert!(failure.reason.contains("last words"), "{failure}");
     }
 
     #[test]
     fn kills_background_processes_on_return() {
         let page = "**Terminal 1**\n```sh\nsh -c 'echo $$; cat /dev/zero > /dev/null' > a.log 2>&1 &\n```\n\
             **Terminal 1**\n```sh\ncat a.log\n```\n<!-- expect within 30s\nlacks x\nrow *\n-->\n";
-        let (outcome, said) = walk(page);
+        let (outcome, printed) = walk(page);
         outcome.unwrap();
-        let id: u32 = said.lines().rev().find_map(|line| line.trim().parse().ok()).unwrap();
+        let id: u32 = printed.lines().rev().find_map(|line| line.trim().parse().ok()).unwrap();
         assert!(!Path::new(&format!("/proc/{id}")).exists());
     }
 

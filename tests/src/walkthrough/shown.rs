@@ -4,39 +4,39 @@
 //! or any number of lines when it is alone on a line.
 
 /// Returns `true` if the actual output `printed` matches the pattern `shown`.
-pub(super) fn fits(shown: &str, printed: &str) -> bool {
-    let (shown, printed) = (lines(shown), lines(printed));
-    matches(
+pub(super) fn output_matches(shown: &str, printed: &str) -> bool {
+    let (shown, printed) = (normalized_lines(shown), normalized_lines(printed));
+    wildcard_match(
         &shown,
         &printed,
         |line| line.trim() == "…",
         |shown, printed| {
             let (shown, printed): (Vec<char>, Vec<char>) =
                 (shown.chars().collect(), printed.chars().collect());
-            matches(&shown, &printed, |c| *c == '…', |a, b| a == b)
+            wildcard_match(&shown, &printed, |c| *c == '…', |a, b| a == b)
         },
     )
 }
 
 /// Splits `text` into non-blank lines with whitespace collapsed.
-fn lines(text: &str) -> Vec<String> {
+fn normalized_lines(text: &str) -> Vec<String> {
     let words = |line: &str| line.split_whitespace().collect::<Vec<_>>().join(" ");
     text.lines().map(words).filter(|line| !line.is_empty()).collect()
 }
 
 /// Matches `items` against a pattern with wildcards. On a mismatch only the most recent wildcard is
 /// extended, since backtracking further cannot find a new match.
-fn matches<P, I>(
+fn wildcard_match<P, I>(
     pattern: &[P],
     items: &[I],
-    is_any: impl Fn(&P) -> bool,
+    is_wildcard: impl Fn(&P) -> bool,
     equal: impl Fn(&P, &I) -> bool,
 ) -> bool {
-    let (mut at, mut item, mut last_any) = (0, 0, None);
+    let (mut at, mut item, mut last_wildcard) = (0, 0, None);
     while item < items.len() {
         match pattern.get(at) {
-            Some(part) if is_any(part) => {
-                last_any = Some((at, item));
+            Some(part) if is_wildcard(part) => {
+                last_wildcard = Some((at, item));
                 at += 1;
             }
             Some(part) if equal(part, &items[item]) => {
@@ -44,14 +44,14 @@ fn matches<P, I>(
                 item += 1;
             }
             _ => {
-                let Some((any, from)) = last_any else { return false };
-                last_any = Some((any, from + 1));
-                at = any + 1;
+                let Some((wildcard, from)) = last_wildcard else { return false };
+                last_wildcard = Some((wildcard, from + 1));
+                at = wildcard + 1;
                 item = from + 1;
             }
         }
     }
-    pattern[at..].iter().all(is_any)
+    pattern[at..].iter().all(is_wildcard)
 }
 
 #[cfg(test)]
@@ -60,7 +60,7 @@ mod tests {
 
     #[test]
     fn pattern_must_match_entire_output() {
-        for (shown, printed, holds) in [
+        for (shown, printed, expected) in [
             ("Name  State\nx  ACTIVE", "Name     State \n\nx        ACTIVE\n", true),
             ("x  ACTIVE", "x  PENDING", false),
             ("x", "x\ny", false),
@@ -76,7 +76,7 @@ mod tests {
             ("", "x", false),
             ("…", "", true),
         ] {
-            assert_eq!(fits(shown, printed), holds, "{shown:?} and {printed:?}");
+            assert_eq!(output_matches(shown, printed), expected, "{shown:?} and {printed:?}");
         }
     }
 }

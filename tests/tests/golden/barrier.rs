@@ -1,8 +1,8 @@
 //! Synchronization points at which the recorder waited for the other cluster to catch up.
 
-use product_tests::poll::{self, PATIENCE};
+use product_tests::poll::{self, WAIT_TIMEOUT};
 
-use crate::names::Names;
+use crate::names::NameSet;
 use crate::pair::Pair;
 use crate::step::Cluster;
 
@@ -15,12 +15,12 @@ pub(crate) struct Barrier {
 }
 
 enum State {
-    Holds(&'static str),
+    Contains(&'static str),
     /// The JSON lacks the first string and contains the second.
     Lacks(&'static str, &'static str),
 }
 
-const ACTIVE: State = State::Holds(r#""State":"ACTIVE""#);
+const ACTIVE: State = State::Contains(r#""State":"ACTIVE""#);
 const IMPORTED: &str = "/v1/health/service/backend-service?peer=cluster-01";
 
 const BARRIERS: [Barrier; 9] = [
@@ -28,7 +28,7 @@ const BARRIERS: [Barrier; 9] = [
         "01 alpha GET /v1/status/leader",
         Cluster::Alpha,
         "/v1/catalog/nodes",
-        State::Holds("\"consul-network-segment\""),
+        State::Contains("\"consul-network-segment\""),
     ),
     barrier(
         "04 alpha GET /v1/peering/cluster-02",
@@ -41,7 +41,7 @@ const BARRIERS: [Barrier; 9] = [
         "05 beta GET /v1/health/service/backend-service?peer=cluster-01",
         Cluster::Beta,
         IMPORTED,
-        State::Holds("\"Checks\""),
+        State::Contains("\"Checks\""),
     ),
     barrier(
         "07 beta GET /v1/health/service/backend-service?peer=cluster-01&passing",
@@ -53,13 +53,13 @@ const BARRIERS: [Barrier; 9] = [
         "08 alpha GET /v1/peerings (2)",
         Cluster::Beta,
         "/v1/peering/cluster-01",
-        State::Holds(r#""State":"TERMINATED""#),
+        State::Contains(r#""State":"TERMINATED""#),
     ),
     barrier(
         "08 alpha $ consul peering delete",
         Cluster::Beta,
         IMPORTED,
-        State::Holds("\"Checks\""),
+        State::Contains("\"Checks\""),
     ),
     barrier(LAST, Cluster::Alpha, "/v1/peering/cluster-02", ACTIVE),
     barrier(LAST, Cluster::Beta, "/v1/peering/cluster-01", ACTIVE),
@@ -76,9 +76,9 @@ const fn barrier(
 }
 
 impl State {
-    fn is_in(&self, json: &str) -> bool {
+    fn matches(&self, json: &str) -> bool {
         match self {
-            Self::Holds(word) => json.contains(word),
+            Self::Contains(word) => json.contains(word),
             Self::Lacks(absent, word) => !json.contains(absent) && json.contains(word),
         }
     }
@@ -91,11 +91,11 @@ pub(crate) fn before(step: &str) -> impl Iterator<Item = &'static Barrier> {
 
 impl Barrier {
     /// Waits for the condition. On timeout, the error shows the last response.
-    pub(crate) fn wait(&self, pair: &Pair, names: Names) -> Result<(), String> {
-        let path = names.say(self.path);
-        poll::until(PATIENCE, || {
+    pub(crate) fn wait(&self, pair: &Pair, names: NameSet) -> Result<(), String> {
+        let path = names.translate(self.path);
+        poll::until(WAIT_TIMEOUT, || {
             let json = pair.get(self.cluster, &path)?.to_string();
-            if self.state.is_in(&json) {
+            if self.state.matches(&json) {
                 Ok(())
             } else {
                 Err(format!("{path} returned {json:.200}"))
@@ -110,7 +110,7 @@ mod tests {
 
     #[test]
     fn every_barrier_refers_to_a_step() {
-        let steps = crate::data::steps(Names::A).unwrap();
+        let steps = crate::data::steps(NameSet::A).unwrap();
         for barrier in &BARRIERS {
             assert!(steps.iter().any(|step| step.id == barrier.before), "{}", barrier.before);
         }

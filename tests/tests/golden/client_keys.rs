@@ -13,7 +13,7 @@ const DEBUG_CONFIG: [&str; 2] = ["SerfAdvertiseAddrLAN", "GRPCPort"];
 const STATISTICS: [&str; 2] = ["agent", "consul"];
 
 /// Removes all other fields from both `/v1/agent/self` responses.
-pub(crate) fn keep(request: &Request, golden: &mut Value, ours: &mut Value) {
+pub(crate) fn retain_client_keys(request: &Request, golden: &mut Value, ours: &mut Value) {
     if matches!(request, Request::Http { path, .. } if path == "/v1/agent/self") {
         for value in [golden, ours] {
             let Value::Object(fields) = value else { continue };
@@ -38,7 +38,7 @@ pub(crate) fn is_info(request: &Request) -> bool {
 }
 
 /// Parses the compared sections of `consul info` output: `name:` followed by `\tkey = value` lines.
-pub(crate) fn of_info(text: &str) -> Value {
+pub(crate) fn parse_info(text: &str) -> Value {
     let mut sections = Map::new();
     let mut name = "";
     for line in text.lines() {
@@ -66,7 +66,7 @@ mod tests {
         let request = Request::Http { method: "GET".into(), path, body: String::new() };
         let mut golden = json!({"Config": {"a": 1}, "DebugConfig": {"GRPCPort": 1, "x": 2}, "Stats": {"raft": {}, "agent": {}}});
         let mut ours = json!({"Config": {}, "Internals": 1});
-        keep(&request, &mut golden, &mut ours);
+        retain_client_keys(&request, &mut golden, &mut ours);
         assert_eq!(
             golden,
             json!({"Config": {"a": 1}, "DebugConfig": {"GRPCPort": 1}, "Stats": {"agent": {}}})
@@ -79,6 +79,6 @@ mod tests {
         let text =
             "agent:\n\tchecks = 0\nconsul:\n\tleader_addr = 127.0.0.1:1\nraft:\n\tterm = 2\n";
         let expected = json!({"agent": {"checks": "0"}, "consul": {"leader_addr": "127.0.0.1:1"}});
-        assert_eq!(of_info(text), expected);
+        assert_eq!(parse_info(text), expected);
     }
 }

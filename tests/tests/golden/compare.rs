@@ -8,8 +8,8 @@ use regex::Regex;
 use serde_json::Value;
 
 use crate::difference::Difference;
-use crate::mask::View;
-use crate::step::{Answer, Request};
+use crate::mask::Normalizer;
+use crate::step::{Request, Response};
 use crate::{client_keys, json, unordered};
 use product_tests::dig::Reply;
 
@@ -37,38 +37,40 @@ static COMMIT_INDEX: LazyLock<Regex> =
 /// Returns all differences between the two responses to `request`. `view` normalizes our side.
 pub(crate) fn compare(
     request: &Request,
-    golden: &Answer,
-    ours: &Answer,
-    view: &View,
+    golden: &Response,
+    ours: &Response,
+    view: &Normalizer,
 ) -> Vec<Difference> {
     let mut found = Vec::new();
     match (golden, ours) {
         (
-            Answer::Http { status, headers, body },
-            Answer::Http { status: own_status, headers: own_headers, body: own_body },
+            Response::Http { status, headers, body },
+            Response::Http { status: our_status, headers: our_headers, body: our_body },
         ) => {
-            if status != own_status {
-                found.push(Difference::new("status", &status.to_string(), &own_status.to_string()));
+            if status != our_status {
+                found.push(Difference::new("status", &status.to_string(), &our_status.to_string()));
             }
-            compare_headers(headers, own_headers, &mut found);
-            compare_bodies(request, body, own_body, view, &mut found);
+            compare_headers(headers, our_headers, &mut found);
+            compare_bodies(request, body, our_body, view, &mut found);
         }
         (
-            Answer::Command { exit, stdout, stderr },
-            Answer::Command { exit: own_exit, stdout: own_stdout, stderr: own_stderr },
+            Response::Command { exit, stdout, stderr },
+            Response::Command { exit: our_exit, stdout: our_stdout, stderr: our_stderr },
         ) => {
-            if exit != own_exit {
-                found.push(Difference::new("exit", &exit.to_string(), &own_exit.to_string()));
+            if exit != our_exit {
+                found.push(Difference::new("exit", &exit.to_string(), &our_exit.to_string()));
             }
             if client_keys::is_info(request) {
-                let [golden, ours] = [stdout, own_stdout].map(|text| client_keys::of_info(text));
+                let [golden, ours] = [stdout, our_stdout].map(|text| client_keys::parse_info(text));
                 json::compare("stdout", &golden, &ours, view, &mut found);
             } else {
-                compare_texts("stdout", stdout, own_stdout, view, &mut found);
+                compare_texts("stdout", stdout, our_stdout, view, &mut found);
             }
-            compare_texts("stderr", stderr, own_stderr, view, &mut found);
+            compare_texts("stderr", stderr, our_stderr, view, &mut found);
         }
-        (Answer::Dig(golden), Answer::Dig(ours)) => compare_replies(golden, ours, view, &mut found),
+        (Response::Dig(golden), Response::Dig(ours)) => {
+            compare_replies(golden, ours, view, &mut found)
+        }
         _ => found.push(Difference::new("answer", &format!("{golden:?}"), &format!("{ours:?}"))),
     }
     found
@@ -80,16 +82,18 @@ fn compare_headers(
     found: &mut Vec<Difference>,
 ) {
     for (name, value) in golden.iter().filter(|(name, _)| !FRAMING.contains(&name.as_str())) {
-        let place = format!("header {name}");
+        let location = format!("header {name}");
         match ours.get(name) {
-            None => found.push(Difference::missing(&place, value)),
-            Some(own) if VOLATILE_HEADERS.contains(&name.as_str()) => {
+            None => found.push(Difference::missing(&location, value)),
+            Some(actual) if VOLATILE_HEADERS.contains(&name.as_str()) => {
                 // The index must never be 0, or clients could not block on it.
-                if own.is_empty() || (name == "x-consul-index" && own == "0") {
-                    found.push(Difference::new(&place, value, own));
+                if actual.is_empty() || (name == "x-consul-index" && actual == "0") {
+                    found.push(Difference::new(&location, value, actual));
                 }
             }
-            Some(own) if own != value => found.push(Difference::new(&place, value, own)),
+            Some(actual) if actual != value => {
+                found.push(Difference::new(&location, value, actual))
+            }
             Some(_) => {}
         }
     }
@@ -103,13 +107,13 @@ fn compare_bodies(
     request: &Request,
     golden: &str,
     ours: &str,
-    view: &View,
+    view: &Normalizer,
     found: &mut Vec<Difference>,
 ) {
     let parse = |text: &str| serde_json::from_str::<Value>(text).ok();
     match (parse(golden), parse(ours)) {
         (Some(mut golden), Some(mut ours)) => {
-            client_keys::keep(request, &mut golden, &mut ours);
+            client_keys::retain_client_keys(request, &mut golden, &mut ours);
             unordered::sort(request, &mut golden);
             unordered::sort(request, &mut ours);
             json::compare("body", &golden, &ours, view, found);
@@ -133,24 +137,31 @@ fn compare_bodies(
 }
 
 /// Reports the differing values if both texts are JSON, and otherwise the differing lines.
-fn compare_texts(place: &str, golden: &str, ours: &str, view: &View, found: &mut Vec<Difference>) {
-    let masked_golden = unordered::sort_meta(&plain(&View::default().mask(golden)));
-    let masked_ours = unordered::sort_meta(&plain(&view.mask(ours)));
+fn compare_texts(
+    location: &str,
+    golden: &str,
+    ours: &str,
+    view: &Normalizer,
+    found: &mut Vec<Difference>,
+) {
+    let masked_golden =
+        unordered::sort_meta(&normalize_columns(&Normalizer::default().mask(golden)));
+    let masked_ours = unordered::sort_meta(&normalize_columns(&view.mask(ours)));
     if masked_golden == masked_ours {
         return;
     }
-    let known = found.len();
+    let count_before = found.len();
     if let (Ok(golden), Ok(ours)) = (serde_json::from_str(golden), serde_json::from_str(ours)) {
-        json::compare(place, &golden, &ours, view, found);
+        json::compare(location, &golden, &ours, view, found);
     }
-    if found.len() > known {
+    if found.len() > count_before {
         return;
     }
-    compare_lines(place, &masked_golden, &masked_ours, found);
+    compare_lines(location, &masked_golden, &masked_ours, found);
 }
 
 /// Compares line by line after skipping the common prefix and suffix.
-fn compare_lines(place: &str, golden: &str, ours: &str, found: &mut Vec<Difference>) {
+fn compare_lines(location: &str, golden: &str, ours: &str, found: &mut Vec<Difference>) {
     let (golden, ours): (Vec<&str>, Vec<&str>) =
         (golden.split('\n').collect(), ours.split('\n').collect());
     let shorter = golden.len().min(ours.len());
@@ -160,20 +171,22 @@ fn compare_lines(place: &str, golden: &str, ours: &str, found: &mut Vec<Differen
         golden.iter().rev().zip(ours.iter().rev()).take(shorter - head).take_while(same).count();
     let (golden, ours) = (&golden[head..golden.len() - tail], &ours[head..ours.len() - tail]);
     for row in 0..golden.len().max(ours.len()) {
-        let place = format!("{place} line {}", head + row + 1);
+        let location = format!("{location} line {}", head + row + 1);
         match (golden.get(row), ours.get(row)) {
             (Some(a), Some(b)) if a == b => {}
             (Some(a), Some(b)) => {
-                found.push(Difference::new(&place, &format!("{a:?}"), &format!("{b:?}")))
+                found.push(Difference::new(&location, &format!("{a:?}"), &format!("{b:?}")))
             }
-            (Some(a), None) => found.push(Difference::missing(&place, &format!("{a:?}"))),
-            (None, b) => found.push(Difference::extra(&place, &format!("{:?}", b.unwrap_or(&"")))),
+            (Some(a), None) => found.push(Difference::missing(&location, &format!("{a:?}"))),
+            (None, b) => {
+                found.push(Difference::extra(&location, &format!("{:?}", b.unwrap_or(&""))))
+            }
         }
     }
 }
 
 /// Collapses whitespace within each line, since column widths depend on masked cells.
-fn plain(text: &str) -> String {
+fn normalize_columns(text: &str) -> String {
     let lines: Vec<String> = text
         .split('\n')
         .map(|line| BLANKS.replace_all(line, "$1 ").trim_end_matches([' ', '\t']).to_owned())
@@ -181,7 +194,7 @@ fn plain(text: &str) -> String {
     COMMIT_INDEX.replace_all(&lines.join("\n"), " INDEX -").into_owned()
 }
 
-fn compare_replies(golden: &Reply, ours: &Reply, view: &View, found: &mut Vec<Difference>) {
+fn compare_replies(golden: &Reply, ours: &Reply, view: &Normalizer, found: &mut Vec<Difference>) {
     let sections = [
         ("dns status", std::slice::from_ref(&golden.status), std::slice::from_ref(&ours.status)),
         ("dns flags", std::slice::from_ref(&golden.flags), std::slice::from_ref(&ours.flags)),
@@ -191,15 +204,15 @@ fn compare_replies(golden: &Reply, ours: &Reply, view: &View, found: &mut Vec<Di
         ("dns authority", &golden.authority, &ours.authority),
         ("dns additional", &golden.additional, &ours.additional),
     ];
-    for (place, golden, ours) in sections {
-        let read = |records: &[String], view: &View| {
+    for (location, golden, ours) in sections {
+        let normalize = |records: &[String], view: &Normalizer| {
             let mut records: Vec<String> = records.iter().map(|record| view.mask(record)).collect();
             records.sort();
             records.join("; ")
         };
-        let (golden, ours) = (read(golden, &View::default()), read(ours, view));
+        let (golden, ours) = (normalize(golden, &Normalizer::default()), normalize(ours, view));
         if golden != ours {
-            found.push(Difference::new(place, &golden, &ours));
+            found.push(Difference::new(location, &golden, &ours));
         }
     }
 }
@@ -212,14 +225,14 @@ mod tests {
         Request::Http { method: "GET".into(), path: path.into(), body: String::new() }
     }
 
-    fn http(status: u16, headers: &[(&str, &str)], body: &str) -> Answer {
+    fn http(status: u16, headers: &[(&str, &str)], body: &str) -> Response {
         let headers =
             headers.iter().map(|(name, value)| ((*name).into(), (*value).into())).collect();
-        Answer::Http { status, headers, body: body.into() }
+        Response::Http { status, headers, body: body.into() }
     }
 
-    fn found(golden: &Answer, ours: &Answer) -> Vec<String> {
-        let found = compare(&get("/v1/kv/a"), golden, ours, &View::default());
+    fn found(golden: &Response, ours: &Response) -> Vec<String> {
+        let found = compare(&get("/v1/kv/a"), golden, ours, &Normalizer::default());
         found.iter().map(ToString::to_string).collect()
     }
 
@@ -249,7 +262,7 @@ mod tests {
 
     #[test]
     fn compares_text_by_line_ignoring_column_widths() {
-        let command = |stdout: &str, stderr: &str| Answer::Command {
+        let command = |stdout: &str, stderr: &str| Response::Command {
             exit: 0,
             stdout: stdout.into(),
             stderr: stderr.into(),

@@ -3,39 +3,39 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::names::Names;
+use crate::names::NameSet;
 use crate::step::Step;
 use crate::transcript;
 
-fn folder(name: &str) -> PathBuf {
+fn data_dir(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("data/golden").join(name)
 }
 
 /// Returns the name and contents of each file in a directory, sorted by name.
-fn texts(name: &str) -> Result<Vec<(String, String)>, String> {
-    let folder = folder(name);
-    let failed = |e: std::io::Error| format!("{}: {e}", folder.display());
-    let mut texts = Vec::new();
-    for entry in std::fs::read_dir(&folder).map_err(failed)? {
+fn read_files(name: &str) -> Result<Vec<(String, String)>, String> {
+    let dir = data_dir(name);
+    let failed = |e: std::io::Error| format!("{}: {e}", dir.display());
+    let mut files = Vec::new();
+    for entry in std::fs::read_dir(&dir).map_err(failed)? {
         let entry = entry.map_err(failed)?;
         let text = std::fs::read_to_string(entry.path()).map_err(failed)?;
-        texts.push((entry.file_name().to_string_lossy().into_owned(), text));
+        files.push((entry.file_name().to_string_lossy().into_owned(), text));
     }
-    texts.sort();
-    Ok(texts)
+    files.sort();
+    Ok(files)
 }
 
 /// Returns the scenario's input files, which use the names of set A.
 pub(crate) fn files() -> Result<Vec<(String, String)>, String> {
-    texts("files")
+    read_files("files")
 }
 
 /// Returns a set's steps in order. They take the IDs of set A so that one table of differences
 /// serves both sets.
-pub(crate) fn steps(names: Names) -> Result<Vec<Step>, String> {
-    let mut steps = read(names)?;
-    if names != Names::A {
-        let first = read(Names::A)?;
+pub(crate) fn steps(names: NameSet) -> Result<Vec<Step>, String> {
+    let mut steps = read_steps(names)?;
+    if names != NameSet::A {
+        let first = read_steps(NameSet::A)?;
         if first.len() != steps.len() {
             return Err(format!("the sets have {} and {} steps", first.len(), steps.len()));
         }
@@ -49,11 +49,11 @@ pub(crate) fn steps(names: Names) -> Result<Vec<Step>, String> {
     Ok(steps)
 }
 
-fn read(names: Names) -> Result<Vec<Step>, String> {
-    let chapters = texts(names.folder())?;
+fn read_steps(names: NameSet) -> Result<Vec<Step>, String> {
+    let chapters = read_files(names.dir_name())?;
     let steps = chapters
         .iter()
-        .map(|(name, text)| transcript::read(name.split('-').next().unwrap_or(name), text));
+        .map(|(name, text)| transcript::parse(name.split('-').next().unwrap_or(name), text));
     Ok(steps.collect::<Result<Vec<_>, _>>()?.concat())
 }
 
@@ -62,6 +62,6 @@ pub(crate) fn differences() -> Result<String, String> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("data/golden/differences.md");
     match std::fs::read_to_string(&path) {
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(String::new()),
-        read => read.map_err(|e| format!("tests/data/golden/differences.md: {e}")),
+        read_steps => read_steps.map_err(|e| format!("tests/data/golden/differences.md: {e}")),
     }
 }

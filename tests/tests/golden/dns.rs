@@ -6,14 +6,14 @@ use product_tests::dig::Reply;
 use product_tests::dns::{over_tcp, over_udp};
 
 /// Queries a loopback server like `dig`: over UDP, or over TCP for ANY and after truncation.
-pub(crate) fn ask(port: u16, name: &str, kind: &str) -> Result<Reply, String> {
+pub(crate) fn resolve(port: u16, name: &str, kind: &str) -> Result<Reply, String> {
     let failed = |e: std::io::Error| format!("dig {name} {kind}: {e}");
     let query = wire::query(name, kind)?;
     if kind != "ANY" {
-        let answer = wire::read(&over_udp(port, &query).map_err(failed)?)?;
+        let answer = wire::decode(&over_udp(port, &query).map_err(failed)?)?;
         if !answer.flags.split(' ').any(|flag| flag == "tc") {
             return Ok(answer);
         }
     }
-    wire::read(&over_tcp(port, &query).map_err(failed)?)
+    wire::decode(&over_tcp(port, &query).map_err(failed)?)
 }

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use crate::difference::Difference;
-use crate::mask::View;
+use crate::mask::Normalizer;
 
 /// Keys whose values only need the same type: indexes, terms, hashes, serial numbers and network
 /// coordinates.
@@ -25,81 +25,86 @@ const VOLATILE: [&str; 15] = [
     "envoy",
 ];
 
-/// Appends each difference under `place` to `found`. `view` normalizes our side.
+/// Appends each difference under `location` to `found`. `view` normalizes our side.
 pub(crate) fn compare(
-    place: &str,
+    location: &str,
     golden: &Value,
     ours: &Value,
-    view: &View,
+    view: &Normalizer,
     found: &mut Vec<Difference>,
 ) {
     match (golden, ours) {
-        (Value::Object(theirs), Value::Object(own)) => {
-            for (key, value) in theirs {
-                let place = format!("{place}.{key}");
-                match own.get(key) {
-                    None => found.push(Difference::missing(&place, &short(value))),
+        (Value::Object(expected), Value::Object(actual)) => {
+            for (key, value) in expected {
+                let location = format!("{location}.{key}");
+                match actual.get(key) {
+                    None => found.push(Difference::missing(&location, &abbreviate(value))),
                     // The first heartbeat comes after 15 s, so its presence depends on replay
                     // speed.
                     Some(Value::Null | Value::String(_)) if key == "LastHeartbeat" => {}
                     Some(other) if VOLATILE.contains(&key.as_str()) => {
-                        kind(&place, value, other, found)
+                        compare_types(&location, value, other, found)
                     }
-                    Some(other) => compare(&place, value, other, view, found),
+                    Some(other) => compare(&location, value, other, view, found),
                 }
             }
-            for (key, value) in own.iter().filter(|(key, _)| !theirs.contains_key(*key)) {
-                found.push(Difference::extra(&format!("{place}.{key}"), &short(value)));
+            for (key, value) in actual.iter().filter(|(key, _)| !expected.contains_key(*key)) {
+                found.push(Difference::extra(&format!("{location}.{key}"), &abbreviate(value)));
             }
         }
-        (Value::Array(theirs), Value::Array(own)) => {
-            if theirs.len() != own.len() {
-                let (theirs, own) = (theirs.len().to_string(), own.len().to_string());
-                found.push(Difference::new(&format!("{place} rows"), &theirs, &own));
+        (Value::Array(expected), Value::Array(actual)) => {
+            if expected.len() != actual.len() {
+                let (expected, actual) = (expected.len().to_string(), actual.len().to_string());
+                found.push(Difference::new(&format!("{location} rows"), &expected, &actual));
             }
-            for (row, (value, other)) in theirs.iter().zip(own).enumerate() {
-                compare(&format!("{place}[{row}]"), value, other, view, found);
-            }
-        }
-        (Value::String(theirs), Value::String(own)) => {
-            let (theirs, own) = (View::default().mask(theirs), view.mask(own));
-            let (theirs, own) = (output(&theirs), output(&own));
-            if theirs != own {
-                found.push(Difference::new(place, &format!("{theirs:?}"), &format!("{own:?}")));
+            for (row, (value, other)) in expected.iter().zip(actual).enumerate() {
+                compare(&format!("{location}[{row}]"), value, other, view, found);
             }
         }
-        (Value::Number(theirs), Value::Number(own)) => {
-            let read = own.as_u64().map(|number| view.number(number));
-            let same = theirs == own || (read.is_some() && read == theirs.as_u64());
+        (Value::String(expected), Value::String(actual)) => {
+            let (expected, actual) = (Normalizer::default().mask(expected), view.mask(actual));
+            let (expected, actual) =
+                (ignore_refused_check(&expected), ignore_refused_check(&actual));
+            if expected != actual {
+                found.push(Difference::new(
+                    location,
+                    &format!("{expected:?}"),
+                    &format!("{actual:?}"),
+                ));
+            }
+        }
+        (Value::Number(expected), Value::Number(actual)) => {
+            let mapped = actual.as_u64().map(|number| view.map_port(number));
+            let same = expected == actual || (mapped.is_some() && mapped == expected.as_u64());
             if !same {
-                found.push(Difference::new(place, &theirs.to_string(), &own.to_string()));
+                found.push(Difference::new(location, &expected.to_string(), &actual.to_string()));
             }
         }
         _ if golden == ours => {}
-        _ => found.push(Difference::new(place, &short(golden), &short(ours))),
+        _ => found.push(Difference::new(location, &abbreviate(golden), &abbreviate(ours))),
     }
 }
 
 /// Blanks the output of a sidecar's first TCP check, which may not have run yet.
-fn output(text: &str) -> &str {
+fn ignore_refused_check(text: &str) -> &str {
     let refused = text.starts_with("dial tcp ") && text.ends_with("connect: connection refused");
     if refused { "" } else { text }
 }
 
 /// Requires only that the JSON types match and that numbers are both zero or both nonzero.
-fn kind(place: &str, golden: &Value, ours: &Value, found: &mut Vec<Difference>) {
+fn compare_types(location: &str, golden: &Value, ours: &Value, found: &mut Vec<Difference>) {
     let same = match (golden, ours) {
-        (Value::Number(theirs), Value::Number(own)) => {
-            (theirs.as_f64() == Some(0.0)) == (own.as_f64() == Some(0.0))
+        (Value::Number(expected), Value::Number(actual)) => {
+            (expected.as_f64() == Some(0.0)) == (actual.as_f64() == Some(0.0))
         }
         _ => std::mem::discriminant(golden) == std::mem::discriminant(ours),
     };
     if !same {
-        found.push(Difference::new(place, &short(golden), &short(ours)));
+        found.push(Difference::new(location, &abbreviate(golden), &abbreviate(ours)));
     }
 }
 
-fn short(value: &Value) -> String {
+fn abbreviate(value: &Value) -> String {
     let text = value.to_string();
     match text.char_indices().nth(80) {
         Some((end, _)) => format!("{}…", &text[..end]),
@@ -114,7 +119,7 @@ mod tests {
 
     fn found(golden: Value, ours: Value) -> Vec<String> {
         let mut found = Vec::new();
-        compare("body", &golden, &ours, &View::default(), &mut found);
+        compare("body", &golden, &ours, &Normalizer::default(), &mut found);
         found.iter().map(ToString::to_string).collect()
     }
 

@@ -28,43 +28,46 @@ mod recordings;
 
 use product_tests::binary::{self, Build};
 
-use names::Names;
+use names::NameSet;
 use pair::Pair;
 use report::Report;
-use step::{Answer, Cluster, Request};
-use table::Table;
+use step::{Cluster, Request, Response};
+use table::KnownDifferences;
 
 /// peering/I-2, peering/I-29
 #[test]
 fn replay_matches_recording() {
-    tell(Names::A);
+    assert_matches_recording(NameSet::A);
 }
 
 #[test]
 fn replay_with_alternate_names_matches_recording() {
-    tell(Names::B);
+    assert_matches_recording(NameSet::B);
 }
 
-fn tell(names: Names) {
-    let report = run(names).unwrap_or_else(|why| panic!("{why}"));
+fn assert_matches_recording(names: NameSet) {
+    let report = run(names).unwrap_or_else(|error| panic!("{error}"));
     // Print the counts even on success.
-    product_tests::tell(format!("golden/{}:\n{report}", names.folder()).trim_end());
-    assert!(report.is_clean(), "golden/{}: responses differ from the recording", names.folder());
+    product_tests::print_notice(format!("golden/{}:\n{report}", names.dir_name()).trim_end());
+    assert!(report.is_clean(), "golden/{}: responses differ from the recording", names.dir_name());
 }
 
-fn run(names: Names) -> Result<Report, String> {
+fn run(names: NameSet) -> Result<Report, String> {
     let steps = data::steps(names)?;
     let pair = Pair::start(binary::path(Build::Plain)?, names)?;
-    let table =
-        if is_ours(&pair)? { Table::read(&data::differences()?)? } else { Table::default() };
+    let table = if is_proconsul(&pair)? {
+        KnownDifferences::parse(&data::differences()?)?
+    } else {
+        KnownDifferences::default()
+    };
     let outcomes = replay::replay(&pair, names, &steps, &table);
     Ok(Report::new(&outcomes, table))
 }
 
 /// Returns `true` if the binary under test is Proconsul. The known differences do not apply to any
 /// other binary.
-fn is_ours(pair: &Pair) -> Result<bool, String> {
+fn is_proconsul(pair: &Pair) -> Result<bool, String> {
     let version = Request::Command(vec!["version".to_owned()]);
-    let answer = pair.ask(Cluster::Alpha, &version)?;
-    Ok(matches!(answer, Answer::Command { stdout, .. } if stdout.contains("Proconsul")))
+    let answer = pair.execute(Cluster::Alpha, &version)?;
+    Ok(matches!(answer, Response::Command { stdout, .. } if stdout.contains("Proconsul")))
 }

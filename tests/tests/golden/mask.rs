@@ -38,29 +38,29 @@ static MASKS: LazyLock<Vec<(Regex, &'static str)>> = LazyLock::new(|| {
 static PORT: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\b\d{5}\b").expect("valid regex"));
 
 /// Node IDs that are configured explicitly and therefore stay distinguishable.
-const GIVEN_IDS: [&str; 2] =
+const FIXED_NODE_IDS: [&str; 2] =
     ["11111111-1111-1111-1111-111111111111", "22222222-2222-2222-2222-222222222222"];
 
 /// Maps one side's ports and directory to those of the recording.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct View {
+pub(crate) struct Normalizer {
     /// Recorded port for each actual port.
     pub(crate) ports: BTreeMap<u16, u16>,
     /// Directory that appears as `DIR` in the recordings.
-    pub(crate) folder: Option<String>,
+    pub(crate) dir: Option<String>,
 }
 
-impl View {
+impl Normalizer {
     /// Returns `text` with all run-specific values masked.
     pub(crate) fn mask(&self, text: &str) -> String {
-        let mut masked = token::open(text);
-        if let Some(folder) = &self.folder {
-            masked = masked.replace(folder, "DIR");
+        let mut masked = token::expand(text);
+        if let Some(dir) = &self.dir {
+            masked = masked.replace(dir, "DIR");
         }
         masked = PORT
-            .replace_all(&masked, |found: &Captures<'_>| self.port_word(&found[0]))
+            .replace_all(&masked, |found: &Captures<'_>| self.map_port_text(&found[0]))
             .into_owned();
-        for (number, id) in GIVEN_IDS.iter().enumerate() {
+        for (number, id) in FIXED_NODE_IDS.iter().enumerate() {
             masked = masked.replace(id, &format!("NODE-{}", number + 1));
         }
         // Newlines inside JSON strings appear as backslash escapes.
@@ -71,12 +71,12 @@ impl View {
     }
 
     /// Maps an actual port to the recorded one, and leaves other numbers unchanged.
-    pub(crate) fn number(&self, number: u64) -> u64 {
+    pub(crate) fn map_port(&self, number: u64) -> u64 {
         let known = u16::try_from(number).ok().and_then(|port| self.ports.get(&port));
         known.map_or(number, |port| u64::from(*port))
     }
 
-    fn port_word(&self, word: &str) -> String {
+    fn map_port_text(&self, word: &str) -> String {
         let known = word.parse().ok().and_then(|port| self.ports.get(&port));
         known.map_or_else(|| word.to_owned(), u16::to_string)
     }
@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     fn masked(text: &str) -> String {
-        View::default().mask(text)
+        Normalizer::default().mask(text)
     }
 
     #[test]
@@ -109,19 +109,19 @@ mod tests {
 
     #[test]
     fn preserves_deterministic_values() {
-        let stays =
+        let unchanged =
             "127.0.0.1:18503 0001-01-01T00:00:00Z 7f000001.addr.dc1.consul 10m 512MB CreateIndex";
-        assert_eq!(masked(stays), stays);
+        assert_eq!(masked(unchanged), unchanged);
         assert_eq!(masked("11111111-1111-1111-1111-111111111111"), "NODE-1");
     }
 
     #[test]
     fn maps_ports_and_dir_to_recorded_ones() {
-        let view = View { ports: [(12_345, 18_500)].into(), folder: Some("/tmp/x-7".into()) };
+        let view = Normalizer { ports: [(12_345, 18_500)].into(), dir: Some("/tmp/x-7".into()) };
         assert_eq!(
             view.mask("/tmp/x-7/alpha 127.0.0.1:12345 123456"),
             "DIR/alpha 127.0.0.1:18500 123456"
         );
-        assert_eq!((view.number(12_345), view.number(12_346)), (18_500, 12_346));
+        assert_eq!((view.map_port(12_345), view.map_port(12_346)), (18_500, 12_346));
     }
 }

@@ -28,16 +28,16 @@ const PORTS: [(&str, &str); 5] =
 
 /// A name set and its recording.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Names {
+pub(crate) enum NameSet {
     /// `golden/1.22`.
     A,
     /// `golden/1.22-names-b`.
     B,
 }
 
-impl Names {
+impl NameSet {
     /// Returns the name of the recording's directory.
-    pub(crate) fn folder(self) -> &'static str {
+    pub(crate) fn dir_name(self) -> &'static str {
         match self {
             Self::A => "1.22",
             Self::B => "1.22-names-b",
@@ -45,7 +45,7 @@ impl Names {
     }
 
     /// Returns the base of a cluster's ports in the recording.
-    pub(crate) fn base(self, cluster: crate::step::Cluster) -> u16 {
+    pub(crate) fn base_port(self, cluster: crate::step::Cluster) -> u16 {
         use crate::step::Cluster;
         match (self, cluster) {
             (Self::A, Cluster::Alpha) => 18_000,
@@ -56,46 +56,47 @@ impl Names {
     }
 
     /// Translates `text` from set A to this set.
-    pub(crate) fn say(self, text: &str) -> String {
+    pub(crate) fn translate(self, text: &str) -> String {
         match self {
             Self::A => text.to_owned(),
-            Self::B => swap(text, QUOTED.iter().chain(&WORDS).chain(&PORTS).copied()),
+            Self::B => replace_words(text, QUOTED.iter().chain(&WORDS).chain(&PORTS).copied()),
         }
     }
 
     /// Translates `text` from this set to set A.
-    pub(crate) fn unsay(self, text: &str) -> String {
+    pub(crate) fn translate_back(self, text: &str) -> String {
         match self {
             Self::A => text.to_owned(),
             Self::B => {
                 let pairs = QUOTED.iter().chain(&WORDS).chain(&PORTS);
-                swap(text, pairs.map(|&(ours, theirs)| (theirs, ours)))
+                replace_words(text, pairs.map(|&(set_a, set_b)| (set_b, set_a)))
             }
         }
     }
 }
 
 /// Replaces whole words, longest match first, without rescanning replacements.
-fn swap<'a>(text: &str, pairs: impl Iterator<Item = (&'a str, &'a str)>) -> String {
+fn replace_words<'a>(text: &str, pairs: impl Iterator<Item = (&'a str, &'a str)>) -> String {
     let mut pairs: Vec<_> = pairs.collect();
     pairs.sort_by_key(|(from, _)| std::cmp::Reverse(from.len()));
-    let mut said = String::with_capacity(text.len());
+    let mut output = String::with_capacity(text.len());
     let mut rest = text;
     while let Some(first) = rest.chars().next() {
-        let begins = !said.ends_with(char::is_alphanumeric);
-        let whole = |from: &str| begins && !rest[from.len()..].starts_with(char::is_alphanumeric);
-        match pairs.iter().find(|(from, _)| rest.starts_with(from) && whole(from)) {
+        let at_word_start = !output.ends_with(char::is_alphanumeric);
+        let is_whole_word =
+            |from: &str| at_word_start && !rest[from.len()..].starts_with(char::is_alphanumeric);
+        match pairs.iter().find(|(from, _)| rest.starts_with(from) && is_whole_word(from)) {
             Some((from, to)) => {
-                said.push_str(to);
+                output.push_str(to);
                 rest = &rest[from.len()..];
             }
             None => {
-                said.push(first);
+                output.push(first);
                 rest = &rest[first.len_utf8()..];
             }
         }
     }
-    said
+    output
 }
 
 #[cfg(test)]
@@ -106,9 +107,9 @@ mod tests {
     fn replaces_longest_whole_word() {
         let a = r#"/v1/health/service/backend-service-sidecar-proxy?peer=cluster-01 "v1" db-1 dbx backend-1:9001"#;
         let b = r#"/v1/health/service/orders-sidecar-proxy?peer=east "blue" ledger-1 dbx orders-x:7311"#;
-        assert_eq!(Names::B.say(a), b);
-        assert_eq!(Names::B.unsay(b), a);
-        assert_eq!(Names::A.say(a), a);
-        assert_eq!(Names::B.unsay("n0-east"), "alpha-node");
+        assert_eq!(NameSet::B.translate(a), b);
+        assert_eq!(NameSet::B.translate_back(b), a);
+        assert_eq!(NameSet::A.translate(a), a);
+        assert_eq!(NameSet::B.translate_back("n0-east"), "alpha-node");
     }
 }

@@ -5,15 +5,15 @@ use std::fs::File;
 use std::path::PathBuf;
 use std::process::Stdio;
 
-use product_tests::poll::{self, PATIENCE};
+use product_tests::poll::{self, WAIT_TIMEOUT};
 use product_tests::process::Process;
 use product_tests::scratch::Scratch;
 use product_tests::{agent, http, log, ports};
 use serde_json::{Value, json};
 
-use crate::mask::View;
-use crate::names::Names;
-use crate::step::{Answer, Cluster, Request};
+use crate::mask::Normalizer;
+use crate::names::NameSet;
+use crate::step::{Cluster, Request, Response};
 use crate::{data, dns};
 
 /// Agent ports: configuration key and offset from the cluster's base port in the recording.
@@ -28,7 +28,7 @@ const PORTS: [(&str, u16); 7] = [
 ];
 
 /// Ports that agents assign to sidecars automatically.
-const TAKEN: [std::ops::RangeInclusive<u16>; 1] = [21_000..=21_255];
+const SIDECAR_PORTS: [std::ops::RangeInclusive<u16>; 1] = [21_000..=21_255];
 
 /// One agent and its ports.
 #[derive(Debug)]
@@ -44,38 +44,38 @@ pub(crate) struct Pair {
     alpha: Member,
     beta: Member,
     /// Maps this run's ports and directory to the recorded ones.
-    pub(crate) view: View,
+    pub(crate) view: Normalizer,
     scratch: Scratch,
 }
 
 impl Pair {
     /// Writes the scenario's files, starts both agents and waits for leadership and CA
     /// initialization.
-    pub(crate) fn start(binary: PathBuf, names: Names) -> Result<Self, String> {
+    pub(crate) fn start(binary: PathBuf, names: NameSet) -> Result<Self, String> {
         let failed = |e: std::io::Error| format!("cannot write the scenario's files: {e}");
         let scratch = Scratch::new("golden").map_err(failed)?;
         for (name, text) in data::files()? {
-            scratch.write(&name, &names.say(&text)).map_err(failed)?;
+            scratch.write(&name, &names.translate(&text)).map_err(failed)?;
         }
         let mut view =
-            View { ports: BTreeMap::new(), folder: Some(scratch.folder().display().to_string()) };
+            Normalizer { ports: BTreeMap::new(), dir: Some(scratch.dir().display().to_string()) };
         let [alpha, beta] = [Cluster::Alpha, Cluster::Beta].map(|cluster| {
-            let ports = draw();
+            let ports = allocate_ports();
             for (name, offset) in PORTS {
-                view.ports.insert(ports[name], names.base(cluster) + offset);
+                view.ports.insert(ports[name], names.base_port(cluster) + offset);
             }
             let text = configuration(cluster, names, &ports, &scratch).to_string();
-            let file = scratch.write(&format!("{}.json", cluster.word()), &text).map_err(failed)?;
+            let file = scratch.write(&format!("{}.json", cluster.name()), &text).map_err(failed)?;
             let mut command = agent::consul(&binary);
-            command.args(["agent", "-config-file"]).arg(file).current_dir(scratch.folder());
+            command.args(["agent", "-config-file"]).arg(file).current_dir(scratch.dir());
             let process = scratch
-                .spawn(cluster.word(), command)
+                .spawn(cluster.name(), command)
                 .map_err(|e| format!("cannot start the agent: {e}"))?;
             Ok::<_, String>(Member { ports, process })
         });
         let mut pair = Self { binary, alpha: alpha?, beta: beta?, view, scratch };
-        pair.alpha.ready()?;
-        pair.beta.ready()?;
+        pair.alpha.wait_until_ready()?;
+        pair.beta.wait_until_ready()?;
         Ok(pair)
     }
 
@@ -87,22 +87,24 @@ impl Pair {
     }
 
     /// Executes a request on one cluster. Fails if there is no complete response.
-    pub(crate) fn ask(&self, cluster: Cluster, request: &Request) -> Result<Answer, String> {
+    pub(crate) fn execute(&self, cluster: Cluster, request: &Request) -> Result<Response, String> {
         let ports = &self.member(cluster).ports;
         match request {
             Request::Http { method, path, body } => {
-                let answer = http::request(ports["http"], method, path, body)?;
-                let headers = answer.headers.iter().filter_map(|line| line.split_once(':'));
+                let response = http::request(ports["http"], method, path, body)?;
+                let headers = response.headers.iter().filter_map(|line| line.split_once(':'));
                 let headers = headers
                     .map(|(name, value)| (name.to_ascii_lowercase(), value.trim().to_owned()));
-                Ok(Answer::Http {
-                    status: answer.status,
+                Ok(Response::Http {
+                    status: response.status,
                     headers: headers.collect(),
-                    body: answer.body,
+                    body: response.body,
                 })
             }
             Request::Command(argv) => self.run(ports["http"], argv),
-            Request::Dig { name, kind } => dns::ask(ports["dns"], name, kind).map(Answer::Dig),
+            Request::Dig { name, kind } => {
+                dns::resolve(ports["dns"], name, kind).map(Response::Dig)
+            }
         }
     }
 
@@ -111,68 +113,69 @@ impl Pair {
         self.member(cluster).get(path)
     }
 
-    fn run(&self, port: u16, argv: &[String]) -> Result<Answer, String> {
+    fn run(&self, port: u16, argv: &[String]) -> Result<Response, String> {
         let failed = |e: std::io::Error| format!("consul {}: {e}", argv.join(" "));
         let [stdout, stderr] = ["stdout", "stderr"].map(|name| self.scratch.path(name));
         let mut command = agent::consul(&self.binary);
-        command.args(argv).current_dir(self.scratch.folder()).stdin(Stdio::null());
+        command.args(argv).current_dir(self.scratch.dir()).stdin(Stdio::null());
         command
             .env("CONSUL_HTTP_ADDR", format!("127.0.0.1:{port}"))
-            .env("HOME", self.scratch.folder());
+            .env("HOME", self.scratch.dir());
         command
             .stdout(File::create(&stdout).map_err(failed)?)
             .stderr(File::create(&stderr).map_err(failed)?);
         let mut child = command.spawn().map_err(failed)?;
-        let ended = poll::until(PATIENCE, || {
+        let exited = poll::until(WAIT_TIMEOUT, || {
             child.try_wait().map_err(failed)?.ok_or_else(|| "still running".to_owned())
         });
-        if ended.is_err() {
+        if exited.is_err() {
             child.kill().and_then(|()| child.wait()).map_err(failed)?;
         }
-        let status =
-            ended.map_err(|why| format!("consul {}: {why} after {PATIENCE:?}", argv.join(" ")))?;
+        let status = exited.map_err(|error| {
+            format!("consul {}: {error} after {WAIT_TIMEOUT:?}", argv.join(" "))
+        })?;
         let exit = status.code().ok_or_else(|| format!("consul {}: {status}", argv.join(" ")))?;
         let [stdout, stderr] = [stdout, stderr].map(|path| std::fs::read(path).map_err(failed));
         let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
-        Ok(Answer::Command { exit, stdout: text(stdout?), stderr: text(stderr?) })
+        Ok(Response::Command { exit, stdout: text(stdout?), stderr: text(stderr?) })
     }
 }
 
 impl Member {
     fn get(&self, path: &str) -> Result<Value, String> {
-        http::request(self.ports["http"], "GET", path, "").map(|answer| answer.json())
+        http::request(self.ports["http"], "GET", path, "").map(|response| response.json())
     }
 
-    fn ready(&mut self) -> Result<(), String> {
-        let outcome = poll::until(PATIENCE, || {
-            if let Some(status) = self.process.ended() {
+    fn wait_until_ready(&mut self) -> Result<(), String> {
+        let outcome = poll::until(WAIT_TIMEOUT, || {
+            if let Some(status) = self.process.exit_status() {
                 return Ok(Err(format!("the agent exited ({status})")));
             }
             let leader = self.get("/v1/status/leader")?;
             let roots = self.get("/v1/connect/ca/roots")?;
-            let said = |value: &Value| value.as_str().is_some_and(|text| !text.is_empty());
-            let ready = said(&leader) && said(&roots["ActiveRootID"]);
+            let is_non_empty = |value: &Value| value.as_str().is_some_and(|text| !text.is_empty());
+            let ready = is_non_empty(&leader) && is_non_empty(&roots["ActiveRootID"]);
             if ready { Ok(Ok(())) } else { Err(format!("leader {leader}, roots {roots}")) }
         });
         let tail = || log::tail(&self.process.log(), 20);
         outcome
             .unwrap_or_else(Err)
-            .map_err(|why| format!("{} is not ready: {why}\n{}", self.process.name(), tail()))
+            .map_err(|error| format!("{} is not ready: {error}\n{}", self.process.name(), tail()))
     }
 }
 
 /// Allocates a free port for each entry of `PORTS`.
-fn draw() -> BTreeMap<&'static str, u16> {
+fn allocate_ports() -> BTreeMap<&'static str, u16> {
     let mut free = ports::free(4 * PORTS.len())
         .into_iter()
-        .filter(|port| !TAKEN.iter().any(|range| range.contains(port)));
+        .filter(|port| !SIDECAR_PORTS.iter().any(|range| range.contains(port)));
     PORTS.iter().map(|(name, _)| *name).zip(&mut free).collect()
 }
 
 /// Returns the agent configuration used for the recordings.
 fn configuration(
     cluster: Cluster,
-    names: Names,
+    names: NameSet,
     ports: &BTreeMap<&'static str, u16>,
     scratch: &Scratch,
 ) -> Value {
@@ -183,13 +186,13 @@ fn configuration(
     let id = [8, 4, 4, 4, 12].map(|length| digit.repeat(length)).join("-");
     json!({
         "datacenter": datacenter,
-        "node_name": names.say(&format!("{}-node", cluster.word())),
+        "node_name": names.translate(&format!("{}-node", cluster.name())),
         "node_id": id,
         "server": true,
         "bootstrap": true,
         "bind_addr": "127.0.0.1",
         "client_addr": "127.0.0.1",
-        "data_dir": scratch.path(cluster.word()),
+        "data_dir": scratch.path(cluster.name()),
         "ports": ports,
         "connect": {"enabled": true},
         "peering": {"enabled": true},

@@ -7,9 +7,9 @@ use serde_json::Value;
 
 use crate::compare::compare;
 use crate::data;
-use crate::mask::View;
-use crate::names::Names;
-use crate::step::{Answer, Cluster, Request, Step};
+use crate::mask::Normalizer;
+use crate::names::NameSet;
+use crate::step::{Cluster, Request, Response, Step};
 
 /// Steps that legitimately differ: one has sorted tags in a cell, and one queries the tag `v1`,
 /// which is `blue` in set B.
@@ -19,18 +19,20 @@ const DIFFERENT: [&str; 2] = [
 ];
 
 /// Translates a set B response to set A and re-sorts everything that was ordered by name.
-fn in_words_of_a(answer: &Answer) -> Answer {
-    let say = |text: &str| Names::B.unsay(text);
+fn translate_to_set_a(answer: &Response) -> Response {
+    let translate = |text: &str| NameSet::B.translate_back(text);
     match answer {
-        Answer::Http { status, headers, body } => {
-            Answer::Http { status: *status, headers: headers.clone(), body: sorted(&say(body)) }
-        }
-        Answer::Command { exit, stdout, stderr } => Answer::Command {
-            exit: *exit,
-            stdout: sorted(&say(stdout)),
-            stderr: sorted(&say(stderr)),
+        Response::Http { status, headers, body } => Response::Http {
+            status: *status,
+            headers: headers.clone(),
+            body: sorted(&translate(body)),
         },
-        Answer::Dig(reply) => {
+        Response::Command { exit, stdout, stderr } => Response::Command {
+            exit: *exit,
+            stdout: sorted(&translate(stdout)),
+            stderr: sorted(&translate(stderr)),
+        },
+        Response::Dig(reply) => {
             let mut reply = reply.clone();
             for section in [
                 &mut reply.question,
@@ -38,22 +40,22 @@ fn in_words_of_a(answer: &Answer) -> Answer {
                 &mut reply.authority,
                 &mut reply.additional,
             ] {
-                section.iter_mut().for_each(|record| *record = say(record));
+                section.iter_mut().for_each(|record| *record = translate(record));
             }
-            Answer::Dig(reply)
+            Response::Dig(reply)
         }
     }
 }
 
-fn sorted_answer(answer: &Answer) -> Answer {
+fn sorted_response(answer: &Response) -> Response {
     match answer {
-        Answer::Http { status, headers, body } => {
-            Answer::Http { status: *status, headers: headers.clone(), body: sorted(body) }
+        Response::Http { status, headers, body } => {
+            Response::Http { status: *status, headers: headers.clone(), body: sorted(body) }
         }
-        Answer::Command { exit, stdout, stderr } => {
-            Answer::Command { exit: *exit, stdout: sorted(stdout), stderr: sorted(stderr) }
+        Response::Command { exit, stdout, stderr } => {
+            Response::Command { exit: *exit, stdout: sorted(stdout), stderr: sorted(stderr) }
         }
-        Answer::Dig(_) => answer.clone(),
+        Response::Dig(_) => answer.clone(),
     }
 }
 
@@ -90,18 +92,21 @@ fn name(row: &Value) -> String {
 }
 
 /// Maps set B's ports to set A's, which are 1000 lower.
-fn view() -> View {
+fn view() -> Normalizer {
     let mut ports = BTreeMap::new();
     for cluster in [Cluster::Alpha, Cluster::Beta] {
         for offset in [300, 301, 302, 500, 502, 503, 600] {
-            ports.insert(Names::B.base(cluster) + offset, Names::A.base(cluster) + offset);
+            ports.insert(
+                NameSet::B.base_port(cluster) + offset,
+                NameSet::A.base_port(cluster) + offset,
+            );
         }
     }
-    View { ports, folder: None }
+    Normalizer { ports, dir: None }
 }
 
 fn pairs() -> Vec<(Step, Step)> {
-    let (a, b) = (data::steps(Names::A).unwrap(), data::steps(Names::B).unwrap());
+    let (a, b) = (data::steps(NameSet::A).unwrap(), data::steps(NameSet::B).unwrap());
     a.into_iter().zip(b).collect()
 }
 
@@ -112,12 +117,12 @@ fn both_recordings_have_the_same_steps() {
     for (a, b) in
         pairs.iter().filter(|(a, _)| !a.id.contains("$ dig v1") && !a.id.contains("TOKEN"))
     {
-        let asked = |step: &Step| match &step.request {
+        let describe = |step: &Step| match &step.request {
             Request::Http { method, path, .. } => format!("{method} {path}"),
             Request::Command(argv) => argv.join(" "),
             Request::Dig { name, kind } => format!("{name} {kind}"),
         };
-        assert_eq!(asked(a), Names::B.unsay(&asked(b)), "{}", a.id);
+        assert_eq!(describe(a), NameSet::B.translate_back(&describe(b)), "{}", a.id);
     }
 }
 
@@ -125,8 +130,12 @@ fn both_recordings_have_the_same_steps() {
 fn recordings_match_after_translation() {
     let mut differing = Vec::new();
     for (a, b) in pairs() {
-        let found =
-            compare(&a.request, &sorted_answer(&a.answer), &in_words_of_a(&b.answer), &view());
+        let found = compare(
+            &a.request,
+            &sorted_response(&a.response),
+            &translate_to_set_a(&b.response),
+            &view(),
+        );
         if !found.is_empty() {
             differing.push((a.id, found.iter().map(ToString::to_string).collect::<Vec<_>>()));
         }
@@ -138,23 +147,28 @@ fn recordings_match_after_translation() {
 #[test]
 fn response_equals_itself_and_differs_when_altered() {
     for (a, b) in pairs() {
-        assert_eq!(compare(&a.request, &a.answer, &a.answer, &View::default()), [], "{}", a.id);
-        let spoilt = match &a.answer {
-            Answer::Http { status, headers, body } => {
-                Answer::Http { status: status + 1, headers: headers.clone(), body: body.clone() }
+        assert_eq!(
+            compare(&a.request, &a.response, &a.response, &Normalizer::default()),
+            [],
+            "{}",
+            a.id
+        );
+        let altered = match &a.response {
+            Response::Http { status, headers, body } => {
+                Response::Http { status: status + 1, headers: headers.clone(), body: body.clone() }
             }
-            Answer::Command { exit, stdout, stderr } => Answer::Command {
+            Response::Command { exit, stdout, stderr } => Response::Command {
                 exit: *exit,
                 stdout: format!("{stdout}more\n"),
                 stderr: stderr.clone(),
             },
-            Answer::Dig(reply) => {
+            Response::Dig(reply) => {
                 let mut reply = reply.clone();
                 reply.status = "SERVFAIL".into();
-                Answer::Dig(reply)
+                Response::Dig(reply)
             }
         };
-        let found = compare(&a.request, &a.answer, &spoilt, &View::default());
+        let found = compare(&a.request, &a.response, &altered, &Normalizer::default());
         let info = a.id.ends_with("consul info");
         assert_eq!(found.len(), usize::from(!info), "{} {}", a.id, b.id);
     }

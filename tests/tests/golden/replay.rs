@@ -6,18 +6,18 @@ use product_tests::poll;
 
 use crate::compare::compare;
 use crate::difference::Difference;
-use crate::names::Names;
+use crate::names::NameSet;
 use crate::pair::Pair;
-use crate::step::{Answer, Request, Step};
-use crate::table::Table;
+use crate::step::{Request, Response, Step};
+use crate::table::KnownDifferences;
 use crate::{barrier, token};
 
 /// Time for which a read is retried until it reflects the latest change.
-const SETTLING: Duration = Duration::from_secs(60);
+const READ_RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Timeout for the whole replay, so that a hung agent does not time out at every step. It is below
 /// the ten-minute TTL of the scenario's checks.
-const STORY: Duration = Duration::from_secs(500);
+const REPLAY_TIMEOUT: Duration = Duration::from_secs(500);
 
 /// Result of one step.
 #[derive(Debug)]
@@ -29,87 +29,94 @@ pub(crate) struct Outcome {
 }
 
 /// Runs every step. Differences listed in `table` do not cause retries.
-pub(crate) fn replay(pair: &Pair, names: Names, steps: &[Step], table: &Table) -> Vec<Outcome> {
-    let begun = Instant::now();
-    let mut story = Story { pair, names, table, tokens: Vec::new() };
-    let tell = |step: &Step| {
-        let found = if begun.elapsed() > STORY {
-            let why = format!("skipped: the replay exceeded {STORY:?}");
-            vec![Difference::new("answer", "one", &why)]
+pub(crate) fn replay(
+    pair: &Pair,
+    names: NameSet,
+    steps: &[Step],
+    table: &KnownDifferences,
+) -> Vec<Outcome> {
+    let started = Instant::now();
+    let mut replayer = Replayer { pair, names, table, tokens: Vec::new() };
+    let run_step = |step: &Step| {
+        let found = if started.elapsed() > REPLAY_TIMEOUT {
+            let error = format!("skipped: the replay exceeded {REPLAY_TIMEOUT:?}");
+            vec![Difference::new("answer", "one", &error)]
         } else {
-            story.tell(step)
+            replayer.run_step(step)
         };
         Outcome { id: step.id.clone(), chapter: step.chapter().to_owned(), found }
     };
-    steps.iter().map(tell).collect()
+    steps.iter().map(run_step).collect()
 }
 
 /// State of a replay in progress.
-struct Story<'a> {
+struct Replayer<'a> {
     pair: &'a Pair,
-    names: Names,
-    table: &'a Table,
+    names: NameSet,
+    table: &'a KnownDifferences,
     /// Recorded peering tokens paired with ours.
     tokens: Vec<(String, String)>,
 }
 
-impl Story<'_> {
+impl Replayer<'_> {
     /// Runs one step, retrying a read until it has no unlisted differences.
-    fn tell(&mut self, step: &Step) -> Vec<Difference> {
+    fn run_step(&mut self, step: &Step) -> Vec<Difference> {
         let mut found = Vec::new();
         for barrier in barrier::before(&step.id) {
-            if let Err(why) = barrier.wait(self.pair, self.names) {
-                found.push(Difference::new("waited for", "a state", &why));
+            if let Err(error) = barrier.wait(self.pair, self.names) {
+                found.push(Difference::new("waited for", "a state", &error));
             }
         }
         let request = with_tokens(&step.request, &self.tokens);
-        let window = if step.is_repeatable() { SETTLING } else { Duration::ZERO };
+        let window = if step.is_repeatable() { READ_RETRY_TIMEOUT } else { Duration::ZERO };
         let mut last = (None, Vec::new());
         // Use the last attempt, whether it matched or timed out.
         let _ = poll::until(window, || {
             last = self.attempt(step, &request);
             if self.table.unlisted(&step.id, &last.1).is_empty() { Ok(()) } else { Err(()) }
         });
-        let (answer, differences) = last;
-        self.tokens.extend(answer.iter().flat_map(|answer| captured(&step.answer, answer)));
+        let (response, differences) = last;
+        self.tokens
+            .extend(response.iter().flat_map(|response| token_pairs(&step.response, response)));
         found.extend(differences);
         found
     }
 
-    fn attempt(&self, step: &Step, request: &Request) -> (Option<Answer>, Vec<Difference>) {
-        match self.pair.ask(step.cluster, request) {
-            Ok(answer) => {
-                let found = compare(&step.request, &step.answer, &answer, &self.pair.view);
-                let found = found.into_iter().map(|one| one.in_words_of_a(self.names));
-                (Some(answer), found.collect())
+    fn attempt(&self, step: &Step, request: &Request) -> (Option<Response>, Vec<Difference>) {
+        match self.pair.execute(step.cluster, request) {
+            Ok(response) => {
+                let found = compare(&step.request, &step.response, &response, &self.pair.view);
+                let found =
+                    found.into_iter().map(|difference| difference.translate_to_set_a(self.names));
+                (Some(response), found.collect())
             }
-            Err(why) => (None, vec![Difference::new("answer", "one", &why)]),
+            Err(error) => (None, vec![Difference::new("answer", "one", &error)]),
         }
     }
 }
 
 /// Pairs the tokens in a recorded response with ours, by position.
-fn captured(golden: &Answer, ours: &Answer) -> Vec<(String, String)> {
-    let text = |answer: &Answer| match answer {
-        Answer::Http { body, .. } => body.clone(),
-        Answer::Command { stdout, .. } => stdout.clone(),
-        Answer::Dig(_) => String::new(),
+fn token_pairs(golden: &Response, ours: &Response) -> Vec<(String, String)> {
+    let text = |response: &Response| match response {
+        Response::Http { body, .. } => body.clone(),
+        Response::Command { stdout, .. } => stdout.clone(),
+        Response::Dig(_) => String::new(),
     };
     let (golden, ours) = (text(golden), text(ours));
-    let pairs = token::all(&golden).into_iter().zip(token::all(&ours));
-    pairs.map(|(theirs, own)| (theirs.to_owned(), own.to_owned())).collect()
+    let pairs = token::find_all(&golden).into_iter().zip(token::find_all(&ours));
+    pairs.map(|(expected, actual)| (expected.to_owned(), actual.to_owned())).collect()
 }
 
 /// Returns `request` with the recorded tokens replaced by ours.
 fn with_tokens(request: &Request, tokens: &[(String, String)]) -> Request {
-    let say = |text: &String| {
-        tokens.iter().fold(text.clone(), |text, (theirs, own)| text.replace(theirs, own))
+    let substitute = |text: &String| {
+        tokens.iter().fold(text.clone(), |text, (expected, actual)| text.replace(expected, actual))
     };
     match request {
         Request::Http { method, path, body } => {
-            Request::Http { method: method.clone(), path: path.clone(), body: say(body) }
+            Request::Http { method: method.clone(), path: path.clone(), body: substitute(body) }
         }
-        Request::Command(argv) => Request::Command(argv.iter().map(say).collect()),
+        Request::Command(argv) => Request::Command(argv.iter().map(substitute).collect()),
         Request::Dig { .. } => request.clone(),
     }
 }
@@ -120,14 +127,14 @@ mod tests {
 
     #[test]
     fn substitutes_captured_token_in_later_steps() {
-        let [theirs, ours] = ["a", "b"].map(|letter| format!("eyJ{}", letter.repeat(50)));
-        let answer = |token: &str| Answer::Command {
+        let [expected, ours] = ["a", "b"].map(|letter| format!("eyJ{}", letter.repeat(50)));
+        let response = |token: &str| Response::Command {
             exit: 0,
             stdout: format!("{token}\n"),
             stderr: String::new(),
         };
-        let tokens = captured(&answer(&theirs), &answer(&ours));
+        let tokens = token_pairs(&response(&expected), &response(&ours));
         let argv = |token: &str| Request::Command(vec!["establish".into(), token.into()]);
-        assert_eq!(with_tokens(&argv(&theirs), &tokens), argv(&ours));
+        assert_eq!(with_tokens(&argv(&expected), &tokens), argv(&ours));
     }
 }

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use crate::replay::Outcome;
-use crate::table::Table;
+use crate::table::KnownDifferences;
 
 /// Maximum number of differences shown per step.
-const SHOWN: usize = 12;
+const MAX_SHOWN_DIFFERENCES: usize = 12;
 
 /// Result of a complete replay.
 #[derive(Debug)]
@@ -19,16 +19,16 @@ pub(crate) struct Report {
     /// Steps with unlisted differences.
     differing: Vec<(String, Vec<String>)>,
     /// Listed differences that did not occur.
-    gone: Vec<String>,
+    stale: Vec<String>,
 }
 
 impl Report {
     /// Classifies the outcomes using the table of known differences.
-    pub(crate) fn new(outcomes: &[Outcome], mut table: Table) -> Self {
+    pub(crate) fn new(outcomes: &[Outcome], mut table: KnownDifferences) -> Self {
         let mut report =
-            Self { chapters: BTreeMap::new(), listed: 0, differing: Vec::new(), gone: Vec::new() };
+            Self { chapters: BTreeMap::new(), listed: 0, differing: Vec::new(), stale: Vec::new() };
         for outcome in outcomes {
-            table.tick(&outcome.id, &outcome.found);
+            table.mark_occurred(&outcome.id, &outcome.found);
             let unlisted = table.unlisted(&outcome.id, &outcome.found);
             let (same, steps) = report.chapters.entry(outcome.chapter.clone()).or_default();
             *steps += 1;
@@ -41,13 +41,13 @@ impl Report {
                 report.differing.push((outcome.id.clone(), lines));
             }
         }
-        report.gone = table.gone();
+        report.stale = table.stale_entries();
         report
     }
 
     /// Returns `true` if exactly the listed differences occurred.
     pub(crate) fn is_clean(&self) -> bool {
-        self.differing.is_empty() && self.gone.is_empty()
+        self.differing.is_empty() && self.stale.is_empty()
     }
 }
 
@@ -62,14 +62,14 @@ impl fmt::Display for Report {
         writeln!(f, "same {same} of {steps}; {listed} differ as listed, {differing} otherwise")?;
         for (step, lines) in &self.differing {
             writeln!(f, "{step}")?;
-            for line in lines.iter().take(SHOWN) {
+            for line in lines.iter().take(MAX_SHOWN_DIFFERENCES) {
                 writeln!(f, "    {line:.300}")?;
             }
-            if lines.len() > SHOWN {
-                writeln!(f, "    and {} more", lines.len() - SHOWN)?;
+            if lines.len() > MAX_SHOWN_DIFFERENCES {
+                writeln!(f, "    and {} more", lines.len() - MAX_SHOWN_DIFFERENCES)?;
             }
         }
-        self.gone.iter().try_for_each(|line| writeln!(f, "{line}"))
+        self.stale.iter().try_for_each(|line| writeln!(f, "{line}"))
     }
 }
 
@@ -78,8 +78,8 @@ mod tests {
     use super::*;
     use crate::difference::Difference;
 
-    fn outcome(id: &str, places: &[&str]) -> Outcome {
-        let found = places.iter().map(|place| Difference::new(place, "x", "y")).collect();
+    fn outcome(id: &str, locations: &[&str]) -> Outcome {
+        let found = locations.iter().map(|location| Difference::new(location, "x", "y")).collect();
         Outcome { id: id.into(), chapter: id[..2].into(), found }
     }
 
@@ -88,11 +88,11 @@ mod tests {
         let table = "| step | what | class | test |\n|---|---|---|---|\n| `01 b` | `status` | better | `t` |\n| `02 d` | `body` | better | `t` |\n";
         let outcomes =
             [outcome("01 a", &[]), outcome("01 b", &["status"]), outcome("02 c", &["exit"])];
-        let report = Report::new(&outcomes, Table::read(table).unwrap());
+        let report = Report::new(&outcomes, KnownDifferences::parse(table).unwrap());
         assert!(!report.is_clean());
         let text = "chapter 01: same 1 of 2\nchapter 02: same 0 of 1\nsame 1 of 3; 1 differ as listed, 1 otherwise\n02 c\n    exit: x became y\n\
             02 d: body is listed in tests/data/golden/differences.md and does not differ\n";
         assert_eq!(report.to_string(), text);
-        assert!(Report::new(&outcomes[..1], Table::default()).is_clean());
+        assert!(Report::new(&outcomes[..1], KnownDifferences::default()).is_clean());
     }
 }

@@ -15,7 +15,7 @@ pub(crate) enum Cluster {
 
 impl Cluster {
     /// Returns the cluster's name in the recordings.
-    pub(crate) fn word(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Alpha => "alpha",
             Self::Beta => "beta",
@@ -36,7 +36,7 @@ pub(crate) enum Request {
 
 /// The response to a [`Request`].
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Answer {
+pub(crate) enum Response {
     /// An HTTP response, with lowercase header names.
     Http { status: u16, headers: BTreeMap<String, String>, body: String },
     /// Exit code and verbatim output of a command.
@@ -54,7 +54,7 @@ pub(crate) struct Step {
     pub(crate) cluster: Cluster,
     pub(crate) request: Request,
     /// Response recorded from Consul.
-    pub(crate) answer: Answer,
+    pub(crate) response: Response,
 }
 
 impl Step {
@@ -65,11 +65,11 @@ impl Step {
 
     /// Returns `true` if repeating the step has no effect, even on the response's cache headers.
     pub(crate) fn is_repeatable(&self) -> bool {
-        const CHANGING: [&str; 6] =
+        const MUTATING: [&str; 6] =
             ["write", "delete", "establish", "generate-token", "export", "register"];
         match &self.request {
             Request::Http { method, path, .. } => method == "GET" && !path.contains("/ca/leaf/"),
-            Request::Command(argv) => !argv.iter().any(|word| CHANGING.contains(&word.as_str())),
+            Request::Command(argv) => !argv.iter().any(|name| MUTATING.contains(&name.as_str())),
             Request::Dig { .. } => true,
         }
     }

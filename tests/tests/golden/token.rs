@@ -12,17 +12,17 @@ static TOKEN: LazyLock<Regex> =
     LazyLock::new(|| Regex::new("eyJ[A-Za-z0-9+/]{40,}={0,2}").expect("valid regex"));
 
 /// Returns all tokens in `text`, in order.
-pub(crate) fn all(text: &str) -> Vec<&str> {
+pub(crate) fn find_all(text: &str) -> Vec<&str> {
     TOKEN.find_iter(text).map(|found| found.as_str()).collect()
 }
 
 /// Replaces every token with `TOKEN`.
-pub(crate) fn hide(text: &str) -> String {
+pub(crate) fn redact(text: &str) -> String {
     TOKEN.replace_all(text, "TOKEN").into_owned()
 }
 
 /// Replaces every token with `TOKEN{…}`, its decoded JSON with sorted keys.
-pub(crate) fn open(text: &str) -> String {
+pub(crate) fn expand(text: &str) -> String {
     TOKEN
         .replace_all(text, |found: &Captures<'_>| format!("TOKEN{}", content(&found[0])))
         .into_owned()
@@ -49,9 +49,9 @@ mod tests {
         let token =
             STANDARD.encode(r#"{"PeerID":"some-identifier","CA":["one","two"],"Name":"x"}"#);
         let text = format!("-peering-token {token} -name eyJ");
-        assert_eq!(all(&text), [token.as_str()]);
-        assert_eq!(hide(&text), "-peering-token TOKEN -name eyJ");
-        let opened = r#"-peering-token TOKEN{"CA":["one","two"],"Name":"x","PeerID":"some-identifier"} -name eyJ"#;
-        assert_eq!(open(&text), opened);
+        assert_eq!(find_all(&text), [token.as_str()]);
+        assert_eq!(redact(&text), "-peering-token TOKEN -name eyJ");
+        let expanded = r#"-peering-token TOKEN{"CA":["one","two"],"Name":"x","PeerID":"some-identifier"} -name eyJ"#;
+        assert_eq!(expand(&text), expanded);
     }
 }

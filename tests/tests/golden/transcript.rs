@@ -7,19 +7,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::step::{Answer, Cluster, Request, Step};
+use crate::step::{Cluster, Request, Response, Step};
 use product_tests::dig::Reply;
 
 /// Parses the file `text` of chapter number `chapter`. Errors include the line number.
-pub(crate) fn read(chapter: &str, text: &str) -> Result<Vec<Step>, String> {
+pub(crate) fn parse(chapter: &str, text: &str) -> Result<Vec<Step>, String> {
     let mut steps = Vec::new();
     let mut seen = BTreeSet::new();
     for (line, chunk) in chunks(text) {
-        let mut step =
-            read_step(&chunk).map_err(|why| format!("chapter {chapter}, line {line}: {why}"))?;
-        let plain = format!("{chapter} {}", step.id);
-        let numbered = (2..).map(|n| format!("{plain} ({n})"));
-        step.id = std::iter::once(plain.clone())
+        let mut step = parse_step(&chunk)
+            .map_err(|error| format!("chapter {chapter}, line {line}: {error}"))?;
+        let base_id = format!("{chapter} {}", step.id);
+        let numbered = (2..).map(|n| format!("{base_id} ({n})"));
+        step.id = std::iter::once(base_id.clone())
             .chain(numbered)
             .find(|id| !seen.contains(id))
             .unwrap_or_default();
@@ -32,63 +32,63 @@ pub(crate) fn read(chapter: &str, text: &str) -> Result<Vec<Step>, String> {
 /// Splits the file into steps with their starting line numbers, dropping the notes between them.
 fn chunks(text: &str) -> Vec<(usize, String)> {
     let mut chunks: Vec<(usize, String)> = Vec::new();
-    let mut within = false;
+    let mut in_step = false;
     for (number, line) in text.split_inclusive('\n').enumerate() {
         if line.starts_with(">>> ") {
-            within = true;
+            in_step = true;
             chunks.push((number + 1, String::new()));
         } else if line.starts_with("# ") {
-            within = false;
+            in_step = false;
         }
-        if let (true, Some((_, chunk))) = (within, chunks.last_mut()) {
+        if let (true, Some((_, chunk))) = (in_step, chunks.last_mut()) {
             chunk.push_str(line);
         }
     }
     chunks
 }
 
-fn read_step(chunk: &str) -> Result<Step, String> {
+fn parse_step(chunk: &str) -> Result<Step, String> {
     let (head, rest) = chunk.split_once('\n').ok_or("the step has one line only")?;
     let head = head.strip_prefix(">>> ").ok_or("no `>>>`")?;
-    let (word, asked) = head.split_once(' ').ok_or("no cluster")?;
-    let cluster = [Cluster::Alpha, Cluster::Beta].into_iter().find(|c| c.word() == word);
+    let (word, request_line) = head.split_once(' ').ok_or("no cluster")?;
+    let cluster = [Cluster::Alpha, Cluster::Beta].into_iter().find(|c| c.name() == word);
     let cluster = cluster.ok_or_else(|| format!("unknown cluster {word}"))?;
-    let id = crate::token::hide(head);
-    if let Some(question) = asked.strip_prefix("$ dig ") {
+    let id = crate::token::redact(head);
+    if let Some(question) = request_line.strip_prefix("$ dig ") {
         let (name, kind) = question.split_once(' ').ok_or("dig needs a name and a type")?;
         let request = Request::Dig { name: name.to_owned(), kind: kind.to_owned() };
-        return Ok(Step { id, cluster, request, answer: Answer::Dig(Reply::read(rest)?) });
+        return Ok(Step { id, cluster, request, response: Response::Dig(Reply::parse(rest)?) });
     }
     let (before, after) = match rest.strip_prefix("<<< ") {
         Some(after) => ("", after),
         None => rest.split_once("\n<<< ").ok_or("no answer")?,
     };
     let (outcome, rest) = after.split_once('\n').ok_or("the answer has one line only")?;
-    let (request, answer) = match asked.strip_prefix("$ consul") {
+    let (request, response) = match request_line.strip_prefix("$ consul") {
         Some(arguments) => {
             let argv = arguments.split_whitespace().map(str::to_owned).collect();
-            (Request::Command(argv), read_streams(outcome, rest)?)
+            (Request::Command(argv), parse_command_output(outcome, rest)?)
         }
         None => {
-            let (method, path) = asked.split_once(' ').ok_or("no path")?;
+            let (method, path) = request_line.split_once(' ').ok_or("no path")?;
             let (method, path, body) = (method.to_owned(), path.to_owned(), before.to_owned());
-            (Request::Http { method, path, body }, read_response(outcome, rest)?)
+            (Request::Http { method, path, body }, parse_http_response(outcome, rest)?)
         }
     };
-    Ok(Step { id, cluster, request, answer })
+    Ok(Step { id, cluster, request, response })
 }
 
-fn read_streams(outcome: &str, rest: &str) -> Result<Answer, String> {
+fn parse_command_output(outcome: &str, rest: &str) -> Result<Response, String> {
     let exit = outcome.strip_prefix("exit ").and_then(|code| code.parse().ok());
     let exit = exit.ok_or_else(|| format!("`{outcome}` is not an exit code"))?;
     let rest = rest.strip_prefix("--- stdout\n").ok_or("no standard output")?;
     let (stdout, stderr) = rest.rsplit_once("--- stderr\n").ok_or("no standard error")?;
     // The recorder appends a blank line to each step.
     let stderr = stderr.strip_suffix('\n').unwrap_or(stderr);
-    Ok(Answer::Command { exit, stdout: stdout.to_owned(), stderr: stderr.to_owned() })
+    Ok(Response::Command { exit, stdout: stdout.to_owned(), stderr: stderr.to_owned() })
 }
 
-fn read_response(outcome: &str, rest: &str) -> Result<Answer, String> {
+fn parse_http_response(outcome: &str, rest: &str) -> Result<Response, String> {
     let status = outcome.parse().map_err(|_| format!("`{outcome}` is not a status"))?;
     let (head, body) = match rest.strip_prefix('\n') {
         Some(body) => ("", body),
@@ -100,7 +100,7 @@ fn read_response(outcome: &str, rest: &str) -> Result<Answer, String> {
             line.split_once(':').ok_or_else(|| format!("`{line}` is not a header"))?;
         headers.insert(name.to_ascii_lowercase(), value.trim().to_owned());
     }
-    Ok(Answer::Http { status, headers, body: body.trim_end_matches('\n').to_owned() })
+    Ok(Response::Http { status, headers, body: body.trim_end_matches('\n').to_owned() })
 }
 
 #[cfg(test)]
@@ -113,7 +113,7 @@ mod tests {
 
     #[test]
     fn parses_requests_commands_and_repeated_steps() {
-        let steps = read("07", TEXT).unwrap();
+        let steps = parse("07", TEXT).unwrap();
         let ids: Vec<&str> = steps.iter().map(|step| step.id.as_str()).collect();
         assert_eq!(
             ids,
@@ -125,19 +125,19 @@ mod tests {
         let headers = [("content-type", "application/json"), ("x-y", "a: b")];
         let headers = headers.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
         assert_eq!(
-            steps[0].answer,
-            Answer::Http { status: 200, headers, body: "[\n  1\n]".into() }
+            steps[0].response,
+            Response::Http { status: 200, headers, body: "[\n  1\n]".into() }
         );
         let (stdout, stderr) = ("out".to_owned(), "Error!\n".to_owned());
-        assert_eq!(steps[1].answer, Answer::Command { exit: 1, stdout, stderr });
+        assert_eq!(steps[1].response, Response::Command { exit: 1, stdout, stderr });
         assert_eq!(steps[1].request, Request::Command(vec!["kv".into(), "get".into(), "a".into()]));
-        let empty = Answer::Http { status: 404, headers: BTreeMap::new(), body: String::new() };
-        assert_eq!(steps[2].answer, empty);
+        let empty = Response::Http { status: 404, headers: BTreeMap::new(), body: String::new() };
+        assert_eq!(steps[2].response, empty);
     }
 
     #[test]
     fn rejects_malformed_recording_with_line_number() {
-        let error = |text| read("01", text).map(drop).unwrap_err();
+        let error = |text| parse("01", text).map(drop).unwrap_err();
         assert_eq!(
             error("\n>>> gamma GET /\n<<< 200\n\n\n"),
             "chapter 01, line 2: unknown cluster gamma"

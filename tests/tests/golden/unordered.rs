@@ -5,23 +5,23 @@ use serde_json::Value;
 use crate::step::Request;
 
 /// Endpoints whose tag lists Consul collects in a map.
-const TAG_READS: [&str; 2] = ["/v1/catalog/services", "/v1/internal/ui/services"];
+const UNORDERED_TAG_PATHS: [&str; 2] = ["/v1/catalog/services", "/v1/internal/ui/services"];
 
-/// Sorts the tags in a response from one of `TAG_READS`.
-pub(crate) fn sort(request: &Request, answer: &mut Value) {
+/// Sorts the tags in a response from one of `UNORDERED_TAG_PATHS`.
+pub(crate) fn sort(request: &Request, response: &mut Value) {
     let Request::Http { path, .. } = request else { return };
-    if TAG_READS.contains(&path.split('?').next().unwrap_or_default()) {
-        sort_texts(answer);
+    if UNORDERED_TAG_PATHS.contains(&path.split('?').next().unwrap_or_default()) {
+        sort_string_arrays(response);
     }
 }
 
-fn sort_texts(value: &mut Value) {
+fn sort_string_arrays(value: &mut Value) {
     match value {
         Value::Array(rows) if rows.iter().all(Value::is_string) => {
             rows.sort_by(|a, b| a.as_str().cmp(&b.as_str()));
         }
-        Value::Array(rows) => rows.iter_mut().for_each(sort_texts),
-        Value::Object(fields) => fields.values_mut().for_each(sort_texts),
+        Value::Array(rows) => rows.iter_mut().for_each(sort_string_arrays),
+        Value::Object(fields) => fields.values_mut().for_each(sort_string_arrays),
         _ => {}
     }
 }

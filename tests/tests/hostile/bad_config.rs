@@ -3,17 +3,17 @@
 
 use std::fs;
 
-use product_tests::agent::{self, Plan};
+use product_tests::agent::{self, AgentSpec};
 use product_tests::scratch::Scratch;
 
 use crate::consul;
-use crate::starts::{refused, refused_file, refused_start};
+use crate::starts::{startup_error, startup_error_for_command, startup_error_for_file};
 
 #[test]
 fn rejects_unparsable_files_with_line_and_column() {
     let scratch = Scratch::new("bad-file").unwrap();
     let deep = "[".repeat(100_000);
-    for (name, text, words) in [
+    for (name, text, expected) in [
         ("unclosed.hcl", "server = true\nports {\n  http = 1\n", "unclosed.hcl: At 4:1: "),
         ("broken.json", "{\n  \"server\": true,\n  \"ports\": oops\n}\n", "broken.json: At 3:12: "),
         ("half.json", "{\n  \"server\": true,\n", "half.json: At 3:1: "),
@@ -27,22 +27,25 @@ fn rejects_unparsable_files_with_line_and_column() {
         ("deep.json", &*format!("{{\"server\": {deep}"), "deep.json: At 1:1"),
         ("list.json", "[1]", "list.json: At 1:1: the file must hold an object"),
     ] {
-        let said = refused(&scratch, name, text);
-        assert!(said.starts_with("failed to parse ") && said.contains(words), "{name}: {said}");
+        let message = startup_error(&scratch, name, text);
+        assert!(
+            message.starts_with("failed to parse ") && message.contains(expected),
+            "{name}: {message}"
+        );
     }
     let file = scratch.path("latin.hcl");
     fs::write(&file, b"server = true\nnode_name = \"Gr\xfcn\"\n").unwrap();
-    let said = refused_file(&scratch, &file);
-    assert!(said.contains("latin.hcl: At 2:16: the bytes are not UTF-8"), "{said}");
+    let message = startup_error_for_file(&scratch, &file);
+    assert!(message.contains("latin.hcl: At 2:16: the bytes are not UTF-8"), "{message}");
 }
 
 #[test]
 fn names_unknown_keys_and_invalid_values() {
     let scratch = Scratch::new("bad-key").unwrap();
-    let plan = Plan::new(&consul(), "keys", "dc1");
+    let plan = AgentSpec::new(&consul(), "keys", "dc1");
     let good = plan.config(&scratch.path("keys-data"));
     let line = good.lines().count() + 1;
-    for (text, words) in [
+    for (text, expected) in [
         (
             "datacentre = \"x\"",
             format!("datacentre (line {line}, column 1; did you mean datacenter?)"),
@@ -78,11 +81,11 @@ fn names_unknown_keys_and_invalid_values() {
             "no-such.pem".to_owned(),
         ),
     ] {
-        let said = refused(&scratch, "bad.hcl", &format!("{good}{text}\n"));
-        assert!(said.contains(&words), "{text}: {said}");
+        let message = startup_error(&scratch, "bad.hcl", &format!("{good}{text}\n"));
+        assert!(message.contains(&expected), "{text}: {message}");
     }
-    let said = refused(&scratch, "missing.hcl", "server = true\nbootstrap = true\n");
-    assert!(said.contains("data_dir cannot be empty"), "{said}");
+    let message = startup_error(&scratch, "missing.hcl", "server = true\nbootstrap = true\n");
+    assert!(message.contains("data_dir cannot be empty"), "{message}");
     assert!(
         !scratch.path("keys-data").exists(),
         "a failed start must not create the data directory"
@@ -92,7 +95,7 @@ fn names_unknown_keys_and_invalid_values() {
 #[test]
 fn rejects_invalid_flags() {
     let scratch = Scratch::new("bad-flag").unwrap();
-    for (flags, words) in [
+    for (flags, expected) in [
         (&["-nosuch"][..], "flag provided but not defined: -nosuch"),
         (&["-server=maybe"], "invalid boolean value \"maybe\" for -server"),
         (&["-http-port=many"], "invalid value \"many\" for flag -http-port"),
@@ -115,7 +118,7 @@ fn rejects_invalid_flags() {
     ] {
         let mut command = agent::consul(&consul());
         command.arg("agent").args(flags);
-        let said = refused_start(&scratch, command);
-        assert!(said.contains(words), "{flags:?}: {said}");
+        let message = startup_error_for_command(&scratch, command);
+        assert!(message.contains(expected), "{flags:?}: {message}");
     }
 }

@@ -5,14 +5,14 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use product_tests::poll::{self, PATIENCE};
+use product_tests::poll::{self, WAIT_TIMEOUT};
 use serde_json::{Value, json};
 
 use crate::sockets::exchange;
 use crate::subject::Subject;
 
 /// Returns names with path traversal, control characters, metacharacters or excessive length.
-fn odd_names() -> Vec<String> {
+fn hostile_names() -> Vec<String> {
     let fixed = [
         "../../../../tmp/odd",
         "/etc/passwd",
@@ -39,21 +39,26 @@ fn odd_names() -> Vec<String> {
 #[test]
 fn peer_partition_and_namespace_names_must_be_dns_labels() {
     let subject = Subject::start("labels");
-    for name in odd_names() {
+    for name in hostile_names() {
         let body = |key: &str| json!({ key: name }).to_string();
-        let said = subject.refused(500, "POST", "/v1/peering/token", &body("PeerName"));
-        assert!(said.contains("a valid peering name must consist of"), "{said}");
+        let message = subject.expect_rejection(500, "POST", "/v1/peering/token", &body("PeerName"));
+        assert!(message.contains("a valid peering name must consist of"), "{message}");
         for path in ["/v1/partition", "/v1/namespace"] {
-            let said = subject.refused(400, "PUT", path, &body("Name"));
-            assert!(said.contains("use 1 to 63 lower-case letters, digits and '-'"), "{said}");
+            let message = subject.expect_rejection(400, "PUT", path, &body("Name"));
+            assert!(
+                message.contains("use 1 to 63 lower-case letters, digits and '-'"),
+                "{message}"
+            );
         }
         let in_body = json!({ "Name": "x", "Namespace": name }).to_string();
         if name != "*" {
-            let said = subject.refused(400, "PUT", "/v1/agent/service/register", &in_body);
-            assert!(said.contains("does not exist"), "{said}");
+            let message =
+                subject.expect_rejection(400, "PUT", "/v1/agent/service/register", &in_body);
+            assert!(message.contains("does not exist"), "{message}");
         }
     }
-    let missing = subject.refused(400, "POST", "/v1/peering/token", "{\"PeerName\": \"\"}");
+    let missing =
+        subject.expect_rejection(400, "POST", "/v1/peering/token", "{\"PeerName\": \"\"}");
     assert!(missing.contains("PeerName is required"), "{missing}");
     subject.assert_untouched();
 }
@@ -63,18 +68,21 @@ fn peer_partition_and_namespace_names_must_be_dns_labels() {
 #[test]
 fn service_and_node_names_are_stored_verbatim() {
     let mut subject = Subject::start("kept");
-    let names = odd_names();
+    let names = hostile_names();
     for name in &names {
         let put = |path: &str, body: Value| {
-            subject.agent.ask("PUT", path, &body.to_string()).unwrap_or_else(|why| panic!("{why}"));
+            subject
+                .agent
+                .request_json("PUT", path, &body.to_string())
+                .unwrap_or_else(|error| panic!("{error}"));
         };
         put("/v1/agent/service/register", json!({ "Name": name, "ID": name }));
         put("/v1/agent/check/register", json!({ "Name": name, "ID": name, "TTL": "60m" }));
         put("/v1/catalog/register", json!({ "Node": name, "Address": "192.0.2.7" }));
         let defaults = json!({ "Kind": "service-defaults", "Name": name });
         if name == "*" {
-            let said = subject.refused(500, "PUT", "/v1/config", &defaults.to_string());
-            assert!(said.contains("not a wildcard"), "{said}");
+            let message = subject.expect_rejection(500, "PUT", "/v1/config", &defaults.to_string());
+            assert!(message.contains("not a wildcard"), "{message}");
         } else {
             put("/v1/config", defaults);
         }
@@ -87,7 +95,7 @@ fn service_and_node_names_are_stored_verbatim() {
         ("/v1/catalog/nodes", "Node"),
         ("/v1/config/service-defaults", "Name"),
     ] {
-        let rows = agent.ask("GET", path, "").unwrap();
+        let rows = agent.request_json("GET", path, "").unwrap();
         let listed = rows.as_array().map(|rows| rows.iter().collect::<Vec<_>>());
         let rows =
             listed.unwrap_or_else(|| rows.as_object().into_iter().flatten().map(|r| r.1).collect());
@@ -97,22 +105,34 @@ fn service_and_node_names_are_stored_verbatim() {
         }
     }
     let data = subject.scratch.path("subject-data");
-    assert_eq!(files_below(&subject.scratch.path(""), &data), ["subject.hcl", "subject.log"]);
+    assert_eq!(
+        files_outside_data_dir(&subject.scratch.path(""), &data),
+        ["subject.hcl", "subject.log"]
+    );
     for name in &names {
-        let delete = |path: String| agent.ask("DELETE", &path, "").map(drop);
+        let delete = |path: String| agent.request_json("DELETE", &path, "").map(drop);
         let body = json!({ "Node": name }).to_string();
-        agent.ask("PUT", "/v1/catalog/deregister", &body).unwrap();
-        let escaped = escape(name);
+        agent.request_json("PUT", "/v1/catalog/deregister", &body).unwrap();
+        let escaped = percent_encode(name);
         if is_printable(name) {
-            agent.ask("PUT", &format!("/v1/agent/service/deregister/{escaped}"), "").unwrap();
-            agent.ask("PUT", &format!("/v1/agent/check/deregister/{escaped}"), "").unwrap();
+            agent
+                .request_json("PUT", &format!("/v1/agent/service/deregister/{escaped}"), "")
+                .unwrap();
+            agent
+                .request_json("PUT", &format!("/v1/agent/check/deregister/{escaped}"), "")
+                .unwrap();
             delete(format!("/v1/config/service-defaults/{escaped}")).unwrap();
         } else {
-            subject.refused(400, "PUT", &format!("/v1/agent/service/deregister/{escaped}"), "");
+            subject.expect_rejection(
+                400,
+                "PUT",
+                &format!("/v1/agent/service/deregister/{escaped}"),
+                "",
+            );
         }
     }
-    assert!(subject.agent.ask("GET", "/v1/status/leader", "").is_ok());
-    subject.assert_answers_others();
+    assert!(subject.agent.request_json("GET", "/v1/status/leader", "").is_ok());
+    subject.assert_serves_other_clients();
 }
 
 #[test]
@@ -128,10 +148,10 @@ fn kv_keys_are_percent_decoded_without_normalization() {
         (&*long, &*long),
     ] {
         let path = format!("/v1/kv/{path}");
-        assert_eq!(subject.agent.ask("PUT", &path, "odd"), Ok(Value::Bool(true)));
-        let row = subject.agent.ask("GET", &path, "").unwrap();
+        assert_eq!(subject.agent.request_json("PUT", &path, "odd"), Ok(Value::Bool(true)));
+        let row = subject.agent.request_json("GET", &path, "").unwrap();
         assert_eq!(row[0]["Key"], key);
-        assert_eq!(subject.agent.ask("DELETE", &path, ""), Ok(Value::Bool(true)));
+        assert_eq!(subject.agent.request_json("DELETE", &path, ""), Ok(Value::Bool(true)));
     }
     subject.assert_untouched();
 }
@@ -150,7 +170,7 @@ fn rejects_undecodable_paths() {
         "/v1/config/service-defaults/",
     ] {
         let method = if path.contains("/agent/") { "PUT" } else { "GET" };
-        for (name, words) in [
+        for (name, expected) in [
             ("a%00b", "cannot be printed"),
             ("a%0d%0ab", "cannot be printed"),
             ("a%1b%5b2J", "cannot be printed"),
@@ -160,8 +180,8 @@ fn rejects_undecodable_paths() {
             ("a%zz", "two hexadecimal digits"),
             ("a%4", "two hexadecimal digits"),
         ] {
-            let said = subject.refused(400, method, &format!("{path}{name}"), "");
-            assert!(said.contains(words), "{path}{name}: {said}");
+            let message = subject.expect_rejection(400, method, &format!("{path}{name}"), "");
+            assert!(message.contains(expected), "{path}{name}: {message}");
         }
     }
     let port = subject.agent.plan.http;
@@ -172,8 +192,8 @@ fn rejects_undecodable_paths() {
             b" HTTP/1.1\r\nHost: x\r\nContent-Length: 0\r\nConnection: close\r\n\r\n",
         ]
         .concat();
-        let answer = exchange(port, &request);
-        assert!(answer.starts_with("HTTP/1.1 400 "), "{bytes:?}: {answer}");
+        let response = exchange(port, &request);
+        assert!(response.starts_with("HTTP/1.1 400 "), "{bytes:?}: {response}");
     }
     for (path, to) in [
         ("/v1/catalog/../agent/leave", "/v1/agent/leave"),
@@ -181,22 +201,22 @@ fn rejects_undecodable_paths() {
         ("/v1//peerings", "/v1/peerings"),
         ("/v1/kv/../agent/leave", "/v1/agent/leave"),
     ] {
-        let answer = subject.agent.request("GET", path, "").unwrap();
-        assert_eq!((answer.status, answer.header("Location")), (307, Some(to)), "{path}");
+        let response = subject.agent.request("GET", path, "").unwrap();
+        assert_eq!((response.status, response.header("Location")), (307, Some(to)), "{path}");
     }
     subject.assert_untouched();
 }
 
 /// Lists the entries of a directory other than `data`, after checking that all service and check
 /// files are inside `data`.
-fn files_below(folder: &Path, data: &Path) -> Vec<String> {
-    let outside = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().file_name());
+fn files_outside_data_dir(dir: &Path, data: &Path) -> Vec<String> {
+    let outside = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().file_name());
     let mut outside: Vec<String> =
         outside.map(|name| name.to_string_lossy().into_owned()).collect();
-    outside.retain(|name| folder.join(name) != data);
+    outside.retain(|name| dir.join(name) != data);
     outside.sort();
     let stored = |sub: &str| fs::read_dir(data.join(sub)).unwrap().count();
-    let count = odd_names().len();
+    let count = hostile_names().len();
     // The fixture adds one of each, and `checks` also has a state subdirectory.
     assert_eq!(
         (stored("services"), stored("checks")),
@@ -210,20 +230,20 @@ fn is_printable(name: &str) -> bool {
     !name.chars().any(|c| c.is_control() || c == '\u{202e}')
 }
 
-fn escape(name: &str) -> String {
+fn percent_encode(name: &str) -> String {
     name.bytes().map(|byte| format!("%{byte:02x}")).collect()
 }
 
 /// The DNS server survives invalid names and malformed packets.
 #[test]
 fn dns_survives_hostile_names_and_malformed_packets() {
-    let port = product_tests::ports::one();
-    let subject = Subject::with("dns", &format!("ports {{ dns = {port} }}"));
-    for name in odd_names() {
+    let port = product_tests::ports::free_port();
+    let subject = Subject::start_with_config("dns", &format!("ports {{ dns = {port} }}"));
+    for name in hostile_names() {
         let body = json!({ "Name": name, "ID": name, "Port": 1 }).to_string();
-        subject.agent.ask("PUT", "/v1/agent/service/register", &body).unwrap();
+        subject.agent.request_json("PUT", "/v1/agent/service/register", &body).unwrap();
     }
-    let question = |name: &[u8]| {
+    let build_query = |name: &[u8]| {
         let labels: Vec<u8> = [name, b"service", b"consul"]
             .iter()
             .flat_map(|label| [&[label.len() as u8][..], label].concat())
@@ -231,8 +251,8 @@ fn dns_survives_hostile_names_and_malformed_packets() {
         [&[7, 7, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0][..], &labels, &[0, 0, 33, 0, 1]].concat()
     };
     let socket = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
-    socket.set_read_timeout(Some(PATIENCE)).unwrap();
-    let ask = |packet: &[u8]| -> Result<u8, String> {
+    socket.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
+    let query_rcode = |packet: &[u8]| -> Result<u8, String> {
         socket.send_to(packet, ("127.0.0.1", port)).unwrap();
         let mut reply = [0; 2_048];
         let length = socket.recv(&mut reply).map_err(|error| error.to_string())?;
@@ -242,19 +262,19 @@ fn dns_survives_hostile_names_and_malformed_packets() {
             .ok_or_else(|| "truncated response".to_owned())
     };
     for name in [&b"a\0b"[..], b"a\nb", b"..", b"a/b", b"\xff\xfe", b"\x1b[2J", b"*"] {
-        let code = ask(&question(name)).unwrap();
+        let code = query_rcode(&build_query(name)).unwrap();
         assert!(code == 0 || code == 3, "{name:?}: {code}");
     }
     // Malformed packets get an error or no response, and valid queries are still answered.
-    let whole = question(b"web");
-    for length in 0..whole.len() {
-        socket.send_to(&whole[..length], ("127.0.0.1", port)).unwrap();
+    let valid_query = build_query(b"web");
+    for length in 0..valid_query.len() {
+        socket.send_to(&valid_query[..length], ("127.0.0.1", port)).unwrap();
     }
     socket.send_to(&[0xff; 512], ("127.0.0.1", port)).unwrap();
-    let answered = poll::until(PATIENCE, || match ask(&whole)? {
+    let result = poll::until(WAIT_TIMEOUT, || match query_rcode(&valid_query)? {
         0 => Ok(()),
         code => Err(format!("code {code}")),
     });
-    assert_eq!(answered, Ok(()));
+    assert_eq!(result, Ok(()));
     assert_eq!(product_tests::log::panic_line(&subject.agent.process.log()), None);
 }

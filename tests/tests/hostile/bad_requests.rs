@@ -8,7 +8,7 @@ use crate::sockets::exchange;
 use crate::subject::Subject;
 
 /// Method, path and error prefix of each endpoint that takes a JSON body.
-const BODIES: [(&str, &str, &str); 13] = [
+const JSON_ENDPOINTS: [(&str, &str, &str); 13] = [
     ("PUT", "/v1/agent/service/register", "Request decode failed: "),
     ("PUT", "/v1/agent/check/register", "Request decode failed: "),
     ("PUT", "/v1/agent/check/update/service:web", "Request decode failed: "),
@@ -29,8 +29,8 @@ fn rejects_malformed_json_with_line_and_column() {
     let subject = Subject::start("json");
     let deep = "[".repeat(100_000);
     let long = format!("{{\n\n\"Name\": \"{}\n", "x".repeat(100_000));
-    for (method, path, prefix) in BODIES {
-        for (body, words) in [
+    for (method, path, prefix) in JSON_ENDPOINTS {
+        for (body, expected) in [
             ("{\n \"Name\": oops\n}", "expected value at line 2 column 10"),
             ("{\"Name\": ", "EOF while parsing a value at line 1 column 9"),
             ("{\"Name\": \"\u{1}\"}", "at line 1 column 11"),
@@ -39,8 +39,11 @@ fn rejects_malformed_json_with_line_and_column() {
             (&*deep, "recursion limit exceeded at line 1 column 128"),
             ("", "EOF"),
         ] {
-            let said = subject.refused(400, method, path, body);
-            assert!(said.starts_with(prefix) && said.contains(words), "{method} {path}: {said}");
+            let message = subject.expect_rejection(400, method, path, body);
+            assert!(
+                message.starts_with(prefix) && message.contains(expected),
+                "{method} {path}: {message}"
+            );
         }
     }
     subject.assert_untouched();
@@ -49,20 +52,22 @@ fn rejects_malformed_json_with_line_and_column() {
 #[test]
 fn rejects_unknown_fields_by_name() {
     let subject = Subject::start("unknown");
-    for (method, path, prefix) in BODIES.into_iter().filter(|(_, path, _)| *path != "/v1/config") {
-        let said = subject.refused(400, method, path, "{\"Prot\": 1}");
-        let named = format!("{prefix}json: unknown field \"Prot\"");
-        assert!(said.starts_with(&named), "{method} {path}: {said}");
+    for (method, path, prefix) in
+        JSON_ENDPOINTS.into_iter().filter(|(_, path, _)| *path != "/v1/config")
+    {
+        let message = subject.expect_rejection(400, method, path, "{\"Prot\": 1}");
+        let expected = format!("{prefix}json: unknown field \"Prot\"");
+        assert!(message.starts_with(&expected), "{method} {path}: {message}");
     }
-    for (body, words) in [
+    for (body, expected) in [
         ("{\"Name\": \"x\", \"Check\": {\"TTL\": \"1m\", \"Intervall\": \"1s\"}}", "Intervall"),
         ("{\"Name\": \"x\", \"Connect\": {\"SidecarService\": {\"Portt\": 1}}}", "Portt"),
         ("{\"Name\": \"x\", \"Port\": \"many\"}", "Port"),
         ("{\"Name\": \"x\", \"Tags\": {\"a\": 1}}", "Tags"),
         ("[1, 2]", "expected an object, got a list"),
     ] {
-        let said = subject.refused(400, "PUT", "/v1/agent/service/register", body);
-        assert!(said.contains(words), "{body}: {said}");
+        let message = subject.expect_rejection(400, "PUT", "/v1/agent/service/register", body);
+        assert!(message.contains(expected), "{body}: {message}");
     }
     for kind in [
         "service-defaults",
@@ -73,13 +78,14 @@ fn rejects_unknown_fields_by_name() {
         "mesh",
     ] {
         let body = format!("{{\"Kind\": \"{kind}\", \"Nope\": 1}}");
-        let said = subject.refused(400, "PUT", "/v1/config", &body);
-        assert!(said.contains("\t* invalid config key \"Nope\""), "{kind}: {said}");
+        let message = subject.expect_rejection(400, "PUT", "/v1/config", &body);
+        assert!(message.contains("\t* invalid config key \"Nope\""), "{kind}: {message}");
     }
-    let said = subject.refused(400, "PUT", "/v1/config", "{\"Kind\": \"no-such-kind\"}");
-    assert!(said.contains("no-such-kind"), "{said}");
-    let said = subject.refused(400, "PUT", "/v1/config", "{\"Name\": \"x\"}");
-    assert!(said.contains("does not contain a kind/Kind key"), "{said}");
+    let message =
+        subject.expect_rejection(400, "PUT", "/v1/config", "{\"Kind\": \"no-such-kind\"}");
+    assert!(message.contains("no-such-kind"), "{message}");
+    let message = subject.expect_rejection(400, "PUT", "/v1/config", "{\"Name\": \"x\"}");
+    assert!(message.contains("does not contain a kind/Kind key"), "{message}");
     subject.assert_untouched();
 }
 
@@ -109,18 +115,18 @@ fn rejects_wrong_method_with_allow_header() {
             if allowed.split(',').any(|one| one == method) {
                 continue;
             }
-            let answer = http::request(port, method, path, "{}").unwrap();
-            assert_eq!(answer.status, 405, "{method} {path}: {}", answer.body);
-            assert_eq!(answer.body, format!("method {method} not allowed"));
-            let named = format!("OPTIONS,{allowed}");
-            assert_eq!(answer.header("Allow"), Some(&*named), "{method} {path}");
+            let response = http::request(port, method, path, "{}").unwrap();
+            assert_eq!(response.status, 405, "{method} {path}: {}", response.body);
+            assert_eq!(response.body, format!("method {method} not allowed"));
+            let expected = format!("OPTIONS,{allowed}");
+            assert_eq!(response.header("Allow"), Some(&*expected), "{method} {path}");
         }
         let head = format!("HEAD {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
-        let answer = exchange(port, head.as_bytes());
-        assert!(answer.starts_with("HTTP/1.1 405 "), "{path}: {answer}");
+        let response = exchange(port, head.as_bytes());
+        assert!(response.starts_with("HTTP/1.1 405 "), "{path}: {response}");
     }
     for path in ["/v1/no/such/path", "/v1/acl", "/no/such/path", "/v1/kv-store", "/v1/"] {
-        subject.refused(404, "DELETE", path, "");
+        subject.expect_rejection(404, "DELETE", path, "");
     }
     subject.assert_untouched();
 }
@@ -130,7 +136,7 @@ fn rejects_invalid_query_parameters() {
     let subject = Subject::start("questions");
     let web = "/v1/health/service/web";
     let deep = "%28".repeat(20_000);
-    for (status, query, words) in [
+    for (status, query, expected) in [
         (400, "index=-1", "Invalid index"),
         (400, "index=99999999999999999999", "Invalid index"),
         (400, "wait=soon", "Invalid wait time"),
@@ -145,27 +151,28 @@ fn rejects_invalid_query_parameters() {
         (400, "ns=nowhere", "consul namespace create -name nowhere"),
         (400, "ns=stage&ns=other", "name one"),
     ] {
-        let said = subject.refused(status, "GET", &format!("{web}?{query}"), "");
-        assert!(said.contains(words), "{words}: {said}");
+        let message = subject.expect_rejection(status, "GET", &format!("{web}?{query}"), "");
+        assert!(message.contains(expected), "{expected}: {message}");
     }
-    for (status, path, words) in [
+    for (status, path, expected) in [
         (404, "/v1/health/service/?peer=nobody", "Peering not found for \"nobody\""),
         (400, "/v1/health/service/", "Missing service name"),
         (400, "/v1/catalog/node/", "Missing node name"),
         (400, "/v1/kv/", "Missing key name"),
         (400, "/v1/health/state/", "Missing check state"),
     ] {
-        let said = subject.refused(status, "GET", path, "");
-        assert!(said.contains(words), "{path}: {said}");
+        let message = subject.expect_rejection(status, "GET", path, "");
+        assert!(message.contains(expected), "{path}: {message}");
     }
-    for (status, query, words) in [
+    for (status, query, expected) in [
         (500, "cas=abc", "expected a number"),
         (500, "flags=-1", "expected a number"),
         (400, "cas=1&acquire=x", "Conflicting flags: acquire=x&cas=1"),
         (500, "acquire=x", "invalid session \"x\""),
     ] {
-        let said = subject.refused(status, "PUT", &format!("/v1/kv/ours/1?{query}"), "theirs");
-        assert!(said.contains(words), "{query}: {said}");
+        let message =
+            subject.expect_rejection(status, "PUT", &format!("/v1/kv/ours/1?{query}"), "theirs");
+        assert!(message.contains(expected), "{query}: {message}");
     }
     subject.assert_untouched();
 }
@@ -175,7 +182,7 @@ fn config_write_rejects_unparsable_files_with_position() {
     let subject = Subject::start("entry");
     let head = "Kind = \"exported-services\"\nName = \"default\"\n";
     let deep = format!("{head}Services = {}", "[".repeat(100_000));
-    for (name, text, words) in [
+    for (name, text, expected) in [
         ("unclosed.hcl", format!("{head}Services = [\n"), "4:1: "),
         ("broken.json", "{\n  \"Kind\": \"mesh\",\n  \"Name\": oops\n}\n".to_owned(), "3:"),
         ("no-kind.hcl", "Name = \"default\"\n".to_owned(), "kind"),
@@ -191,19 +198,20 @@ fn config_write_rejects_unparsable_files_with_position() {
         ),
     ] {
         let file = subject.scratch.write(name, &text).unwrap();
-        let said = subject.refused_command(&["config", "write", &file.display().to_string()]);
-        assert!(said.contains(words), "{name}: {said}");
+        let message =
+            subject.expect_command_failure(&["config", "write", &file.display().to_string()]);
+        assert!(message.contains(expected), "{name}: {message}");
     }
     let file = subject.scratch.path("bytes.hcl");
     fs::write(&file, b"Kind = \"\xff\xfe\"").unwrap();
-    subject.refused_command(&["config", "write", &file.display().to_string()]);
+    subject.expect_command_failure(&["config", "write", &file.display().to_string()]);
     subject.assert_untouched();
 }
 
 #[test]
 fn rejects_invalid_commands() {
     let subject = Subject::start("commands");
-    for (args, words) in [
+    for (args, expected) in [
         (&["peering", "generate-token"][..], "Missing the required -name flag"),
         (&["peering", "read", "-name", "nobody"], "No peering with name nobody found."),
         (&["peering", "generate-token", "-name", "Bad_Name"], "is not a valid peer name"),
@@ -213,8 +221,8 @@ fn rejects_invalid_commands() {
         (&["partition", "create", "-name", "a.b"], "invalid partition name"),
         (&["namespace", "read", "nowhere"], "nowhere"),
     ] {
-        let said = subject.refused_command(args);
-        assert!(said.contains(words), "{args:?}: {said}");
+        let message = subject.expect_command_failure(args);
+        assert!(message.contains(expected), "{args:?}: {message}");
     }
     subject.assert_untouched();
 }

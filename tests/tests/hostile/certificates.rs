@@ -4,13 +4,15 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use model::connect::CaSettings;
-use pki::{ListenerConfigs, ListenerRules, ListenerTls, NewRoot, PeeringCertificate, ServerLeaf};
-use product_tests::poll::{self, PATIENCE};
+use pki::{
+    ListenerConfigs, ListenerSettings, ListenerTls, NewRoot, PeeringCertificate, ServerLeaf,
+};
+use product_tests::poll::{self, WAIT_TIMEOUT};
 use wire::peering::PeeringTrustBundle;
 use wire::type_url::{EXPORTED_SERVICE, TRUST_BUNDLE};
 
 use crate::fake_acceptor::Acceptor;
-use crate::guarded::Guarded;
+use crate::guarded::GuardedCluster;
 
 const CLUSTER_ID: &str = "5090d317-eb97-c17c-debe-b4d8243f97f6";
 const DAY: u64 = 24 * 3_600;
@@ -26,17 +28,17 @@ fn root() -> NewRoot {
 /// Issues a three-day leaf certificate, backdated by `days_ago`.
 fn leaf(root: &NewRoot, days_ago: i64) -> ServerLeaf {
     let (key, pem) = (&root.private_key, &root.root);
-    let (domain, at) =
+    let (domain, issued_at) =
         (pki::trust_domain(CLUSTER_ID), now().saturating_add_signed(-days_ago * DAY.cast_signed()));
     let ttl = Duration::from_secs(3 * DAY);
-    pki::issue_server(pem, key, "dc9", &domain, at, ttl).unwrap()
+    pki::issue_server(pem, key, "dc9", &domain, issued_at, ttl).unwrap()
 }
 
 /// Starts a TLS acceptor and returns a handle for replacing its certificate.
 async fn acceptor(leaf: &ServerLeaf) -> (Acceptor, Arc<PeeringCertificate>) {
     let certificate = Arc::new(PeeringCertificate::new());
     certificate.replace(leaf).unwrap();
-    let rules = ListenerRules::default();
+    let rules = ListenerSettings::default();
     let configs = ListenerConfigs::new(&rules, &rules, &certificate).unwrap();
     let config = ListenerTls::new(certificate.clone(), configs).grpc(None);
     (Acceptor::start(Some(config)).await, certificate)
@@ -46,28 +48,31 @@ async fn acceptor(leaf: &ServerLeaf) -> (Acceptor, Arc<PeeringCertificate>) {
 /// peering/T-3
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn secret_is_not_sent_to_untrusted_acceptor() {
-    let guarded = Guarded::start("no-voucher");
-    let (ours, other) = (root(), root());
-    let good = leaf(&ours, 0);
+    let guarded = GuardedCluster::start("no-voucher");
+    let (trusted_root, other) = (root(), root());
+    let good = leaf(&trusted_root, 0);
     let name = good.server_name.clone();
     let (current, _) = acceptor(&good).await;
-    let (expired, _) = acceptor(&leaf(&ours, 5)).await;
+    let (expired, _) = acceptor(&leaf(&trusted_root, 5)).await;
     let plain = Acceptor::start(None).await;
     let ca = |root: &NewRoot| vec![root.root.root_cert.clone()];
-    for (token, words) in [
+    for (token, expected) in [
         (current.token(ca(&other), &name), "invalid peer certificate: "),
-        (current.token(ca(&ours), "server.dc8.peering.example.consul"), "not valid for name"),
-        (expired.token(ca(&ours), &name), "expired"),
+        (
+            current.token(ca(&trusted_root), "server.dc8.peering.example.consul"),
+            "not valid for name",
+        ),
+        (expired.token(ca(&trusted_root), &name), "expired"),
         // Plaintext to a TLS port, and TLS to a plaintext port.
         (current.token(Vec::new(), &name), "failed to exchange peering secret"),
-        (plain.token(ca(&ours), &name), "failed to exchange peering secret"),
+        (plain.token(ca(&trusted_root), &name), "failed to exchange peering secret"),
     ] {
         // On a busy machine the handshake may exceed the exchange timeout, so retry.
-        let error = poll::until(PATIENCE, || {
-            let error = guarded.establish("gamma", &token).expect_err(words);
-            if error.contains(words) { Ok(error) } else { Err(error) }
+        let error = poll::until(WAIT_TIMEOUT, || {
+            let error = guarded.establish("gamma", &token).expect_err(expected);
+            if error.contains(expected) { Ok(error) } else { Err(error) }
         });
-        let error = error.unwrap_or_else(|error| panic!("{words}: {error}"));
+        let error = error.unwrap_or_else(|error| panic!("{expected}: {error}"));
         assert!(error.starts_with("1 error occurred:\n\t* failed to exchange"), "{error}");
         assert_eq!(guarded.peerings(), ["beta"], "{error}");
     }
@@ -77,67 +82,67 @@ async fn secret_is_not_sent_to_untrusted_acceptor() {
 /// peering/I-25
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn reports_expired_certificate_and_recovers_after_renewal() {
-    let guarded = Guarded::start("expired");
+    let guarded = GuardedCluster::start("expired");
     let root = root();
     let good = leaf(&root, 0);
     let (mut acceptor, certificate) = acceptor(&good).await;
     let token = acceptor.token(vec![root.root.root_cert.clone()], &good.server_name);
     guarded.establish("gamma", &token).unwrap();
-    drop(acceptor.opening().await);
+    drop(acceptor.next_stream().await);
     certificate.replace(&leaf(&root, 5)).unwrap();
-    guarded.see_trouble("gamma", "ESTABLISHING", "expired");
+    guarded.wait_for_trouble("gamma", "ESTABLISHING", "expired");
 
     certificate.replace(&good).unwrap();
-    let session = acceptor.opening().await.accept();
+    let session = acceptor.next_stream().await.accept();
     session.subscribe(EXPORTED_SERVICE).await;
-    guarded.see_trouble("gamma", "ACTIVE", "");
+    guarded.wait_for_trouble("gamma", "ACTIVE", "");
     guarded.assert_untouched(64);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn doctor_reports_clock_skew_of_peer() {
-    let guarded = Guarded::start("clock");
+    let guarded = GuardedCluster::start("clock");
     let root = root();
     let good = leaf(&root, 0);
     let (mut acceptor, certificate) = acceptor(&good).await;
     let token = acceptor.token(vec![root.root.root_cert.clone()], &good.server_name);
     guarded.establish("gamma", &token).unwrap();
-    let opening = acceptor.opening().await;
+    let opening = acceptor.next_stream().await;
     certificate.replace(&leaf(&root, -2)).unwrap();
     drop(opening);
-    let named = poll::until(PATIENCE, || {
+    let result = poll::until(WAIT_TIMEOUT, || {
         let output = guarded.alpha.agent.cli(&["peering", "doctor", "-name", "gamma"])?;
-        let said = String::from_utf8_lossy(&output.stdout).into_owned();
-        if said.contains("the clocks differ by about") { Ok(said) } else { Err(said) }
+        let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+        if stdout.contains("the clocks differ by about") { Ok(stdout) } else { Err(stdout) }
     });
-    let said = named.unwrap_or_else(|said| panic!("{said}"));
-    assert!(said.contains("BROKEN") && said.contains("timedatectl"), "{said}");
+    let stdout = result.unwrap_or_else(|stdout| panic!("{stdout}"));
+    assert!(stdout.contains("BROKEN") && stdout.contains("timedatectl"), "{stdout}");
 }
 
 /// After the peer rotates its roots, the next dial trusts only the new ones. peering/T-14,
 /// peering/I-19
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn next_dial_trusts_roots_received_from_peer() {
-    let guarded = Guarded::start("new-roots");
+    let guarded = GuardedCluster::start("new-roots");
     let (before, after) = (root(), root());
     let good = leaf(&before, 0);
     let (mut acceptor, certificate) = acceptor(&good).await;
     let token = acceptor.token(vec![before.root.root_cert.clone()], &good.server_name);
     guarded.establish("gamma", &token).unwrap();
-    let mut session = acceptor.opening().await.accept();
+    let mut session = acceptor.next_stream().await.accept();
     let bundle = PeeringTrustBundle {
         trust_domain: pki::trust_domain(CLUSTER_ID),
         root_pe_ms: vec![after.root.root_cert.clone()],
         ..PeeringTrustBundle::default()
     };
     session.upsert(TRUST_BUNDLE, "1", "roots", &bundle).await;
-    assert_eq!(session.answer("1").await, None);
+    assert_eq!(session.wait_for_ack("1").await, None);
     // The old root is no longer trusted.
     drop(session);
-    guarded.see_trouble("gamma", "FAILING", "invalid peer certificate");
+    guarded.wait_for_trouble("gamma", "FAILING", "invalid peer certificate");
     certificate.replace(&leaf(&after, 0)).unwrap();
-    let session = acceptor.opening().await.accept();
+    let session = acceptor.next_stream().await.accept();
     session.subscribe(EXPORTED_SERVICE).await;
-    guarded.see_trouble("gamma", "ACTIVE", "");
+    guarded.wait_for_trouble("gamma", "ACTIVE", "");
     guarded.assert_untouched(64);
 }

@@ -4,8 +4,8 @@ use wire::peerstream::ExportedServiceList;
 use wire::service::HealthCheck;
 use wire::type_url::{EXPORTED_SERVICE, EXPORTED_SERVICE_LIST};
 
-use crate::guarded::Guarded;
-use crate::payload::{FOREIGN, instance, payload, single};
+use crate::guarded::GuardedCluster;
+use crate::payload::{FOREIGN_ADDRESS, instance, payload, single_instance};
 
 const MANY: usize = 100_000;
 
@@ -13,7 +13,7 @@ const MANY: usize = 100_000;
 /// peering/T-42
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn imported_names_are_scoped_to_their_peer() {
-    let guarded = Guarded::start("names");
+    let guarded = GuardedCluster::start("names");
     let mut mallory = guarded.mallory().await;
     // Names of our node, instances and servers and of another peer's, including alternate
     // spellings.
@@ -27,54 +27,54 @@ async fn imported_names_are_scoped_to_their_peer() {
         let name = service.rsplit('/').next().unwrap();
         let nodes = ["alpha", "BETA", "\0beta\0beta"].map(|node| instance(node, name, id)).to_vec();
         mallory.upsert(EXPORTED_SERVICE, nonce, service, &payload(nodes)).await;
-        assert_eq!(mallory.answer(nonce).await, None, "{service}");
+        assert_eq!(mallory.wait_for_ack(nonce).await, None, "{service}");
     }
     let consul = guarded.imported("mallory", "consul");
     assert_eq!(consul.len(), 3, "{consul:?}");
-    assert!(consul.iter().all(|row| row.contains(FOREIGN)), "{consul:?}");
+    assert!(consul.iter().all(|row| row.contains(FOREIGN_ADDRESS)), "{consul:?}");
     // Server addresses in tokens come from local catalog entries only.
-    let named = guarded.token("delta");
-    assert!(named.server_addresses.iter().all(|at| !at.contains(FOREIGN)), "{named:?}");
+    let token = guarded.token("delta");
+    assert!(token.server_addresses.iter().all(|at| !at.contains(FOREIGN_ADDRESS)), "{token:?}");
     // Its deletions also affect only its own imports.
-    let nothing = ExportedServiceList::default();
-    mallory.upsert(EXPORTED_SERVICE_LIST, "6", "exported-service-list", &nothing).await;
-    assert_eq!(mallory.answer("6").await, None);
+    let empty_list = ExportedServiceList::default();
+    mallory.upsert(EXPORTED_SERVICE_LIST, "6", "exported-service-list", &empty_list).await;
+    assert_eq!(mallory.wait_for_ack("6").await, None);
     assert_eq!(guarded.imported_services("mallory"), 0);
-    guarded.see_state("mallory", "ACTIVE");
+    guarded.wait_for_state("mallory", "ACTIVE");
     guarded.assert_untouched(64);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn accepts_export_list_with_100k_names() {
-    let guarded = Guarded::start("long-list");
+    let guarded = GuardedCluster::start("long-list");
     let mut mallory = guarded.mallory().await;
     let services = ["service-7", "service-7-sidecar-proxy", "gone", "gone-sidecar-proxy"];
     for service in services {
-        mallory.upsert(EXPORTED_SERVICE, service, service, &single(service)).await;
-        assert_eq!(mallory.answer(service).await, None);
+        mallory.upsert(EXPORTED_SERVICE, service, service, &single_instance(service)).await;
+        assert_eq!(mallory.wait_for_ack(service).await, None);
     }
     let list =
         ExportedServiceList { services: (0..MANY).map(|n| format!("service-{n}")).collect() };
     mallory.upsert(EXPORTED_SERVICE_LIST, "1", "exported-service-list", &list).await;
-    assert_eq!(mallory.answer("1").await, None);
+    assert_eq!(mallory.wait_for_ack("1").await, None);
     assert_eq!(services.map(|service| guarded.imported("mallory", service).len()), [1, 1, 0, 0]);
-    guarded.see_state("mallory", "ACTIVE");
+    guarded.wait_for_state("mallory", "ACTIVE");
     guarded.assert_untouched(192);
 }
 
 /// The import does not disrupt other work and is removed with the peering.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn imports_100k_services_and_removes_them_with_peering() {
-    let guarded = Guarded::start("many");
+    let guarded = GuardedCluster::start("many");
     let mut mallory = guarded.mallory().await;
-    let make = |number: usize| {
+    let make_resource = |number: usize| {
         let name = format!("service-{number}");
         let node = format!("node-{}", number % 1_000);
         let payload = payload(vec![instance(&node, &name, &name)]);
         (name, payload)
     };
-    let refusals = mallory.upsert_all(EXPORTED_SERVICE, MANY, make).await;
-    assert_eq!(refusals, []);
+    let rejections = mallory.upsert_all(EXPORTED_SERVICE, MANY, make_resource).await;
+    assert_eq!(rejections, []);
     assert_eq!(guarded.imported_services("mallory"), MANY);
     guarded.delete("mallory");
     guarded.assert_untouched(384);
@@ -84,34 +84,34 @@ async fn imports_100k_services_and_removes_them_with_peering() {
 /// field is oversized.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rejects_only_the_resource_with_oversized_instance() {
-    let guarded = Guarded::start("heavy");
+    let guarded = GuardedCluster::start("heavy");
     let mut mallory = guarded.mallory().await;
     let text = || "x".repeat(700 * 1024);
     let check = |id: String| HealthCheck { check_id: id, ..HealthCheck::default() };
     let large = "Nodes[1] is larger than 524288 bytes";
-    let mut heavy =
-        [large, large, large, large, "", ""].map(|words| (instance("n", "web", "web-1"), words));
-    heavy[0].0.service.as_mut().unwrap().tags = vec![text()];
-    heavy[1].0.node.as_mut().unwrap().address = text();
-    heavy[2].0.service.as_mut().unwrap().socket_path = text();
-    heavy[3].0.checks = vec![HealthCheck { status: text(), ..check("c".into()) }];
+    let mut oversized = [large, large, large, large, "", ""]
+        .map(|expected| (instance("n", "web", "web-1"), expected));
+    oversized[0].0.service.as_mut().unwrap().tags = vec![text()];
+    oversized[1].0.node.as_mut().unwrap().address = text();
+    oversized[2].0.service.as_mut().unwrap().socket_path = text();
+    oversized[3].0.checks = vec![HealthCheck { status: text(), ..check("c".into()) }];
     // Small on the wire, but each stored check repeats the node name.
-    heavy[4].0.node.as_mut().unwrap().node = "n".repeat(1_000);
-    heavy[4].0.checks = (0..5_000).map(|number| check(format!("{number}"))).collect();
-    heavy[4].1 = "Nodes[1] is larger than 1048576 bytes";
+    oversized[4].0.node.as_mut().unwrap().node = "n".repeat(1_000);
+    oversized[4].0.checks = (0..5_000).map(|number| check(format!("{number}"))).collect();
+    oversized[4].1 = "Nodes[1] is larger than 1048576 bytes";
     // Names have a lower limit because they appear in many index keys.
-    heavy[5].0.node.as_mut().unwrap().node = "n".repeat(1_025);
-    heavy[5].1 = "Nodes[1].Node.Node is longer than 1024 bytes";
-    for (number, (heavy, words)) in heavy.into_iter().enumerate() {
-        let (nonce, beside) = (format!("heavy-{number}"), format!("beside-{number}"));
-        let light = instance("n", "web", "web-0");
-        mallory.upsert(EXPORTED_SERVICE, &nonce, "web", &payload(vec![light, heavy])).await;
-        mallory.upsert(EXPORTED_SERVICE, &beside, &beside, &single(&beside)).await;
-        let refusal = mallory.answer(&nonce).await.expect("refused").message;
-        assert_eq!(mallory.answer(&beside).await, None);
-        assert!(refusal.contains(words), "{nonce}: {refusal}");
-        guarded.see_trouble("mallory", "ACTIVE", words);
-        assert_eq!(guarded.imported("mallory", &beside).len(), 1);
+    oversized[5].0.node.as_mut().unwrap().node = "n".repeat(1_025);
+    oversized[5].1 = "Nodes[1].Node.Node is longer than 1024 bytes";
+    for (number, (oversized, expected)) in oversized.into_iter().enumerate() {
+        let (nonce, neighbor) = (format!("heavy-{number}"), format!("beside-{number}"));
+        let small = instance("n", "web", "web-0");
+        mallory.upsert(EXPORTED_SERVICE, &nonce, "web", &payload(vec![small, oversized])).await;
+        mallory.upsert(EXPORTED_SERVICE, &neighbor, &neighbor, &single_instance(&neighbor)).await;
+        let rejection = mallory.wait_for_ack(&nonce).await.expect("refused").message;
+        assert_eq!(mallory.wait_for_ack(&neighbor).await, None);
+        assert!(rejection.contains(expected), "{nonce}: {rejection}");
+        guarded.wait_for_trouble("mallory", "ACTIVE", expected);
+        assert_eq!(guarded.imported("mallory", &neighbor).len(), 1);
         // A resource is applied atomically.
         assert_eq!(guarded.imported("mallory", "web"), Vec::<String>::new());
     }
@@ -119,7 +119,7 @@ async fn rejects_only_the_resource_with_oversized_instance() {
     let mut large = instance("n", "web", "web-1");
     large.node.as_mut().unwrap().address = "x".repeat(500 * 1024);
     mallory.upsert(EXPORTED_SERVICE, "1", "web", &payload(vec![large])).await;
-    assert_eq!(mallory.answer("1").await, None);
+    assert_eq!(mallory.wait_for_ack("1").await, None);
     assert_eq!(guarded.imported("mallory", "web").len(), 1);
     guarded.assert_untouched(96);
 }
@@ -129,9 +129,9 @@ async fn rejects_only_the_resource_with_oversized_instance() {
 async fn rejects_imports_beyond_per_peer_quota() {
     /// Number of services. At 0.5 MiB each, they total 600 MiB.
     const SERVICES: usize = 1_200;
-    let guarded = Guarded::start("share");
+    let guarded = GuardedCluster::start("share");
     let mut mallory = guarded.mallory().await;
-    let refusals = mallory
+    let rejections = mallory
         .upsert_all(EXPORTED_SERVICE, SERVICES, |number| {
             let name = format!("service-{number}");
             let mut large = instance("n", &name, &name);
@@ -139,10 +139,14 @@ async fn rejects_imports_beyond_per_peer_quota() {
             (name, payload(vec![large]))
         })
         .await;
-    let words = "one peer may take 536870912";
-    assert!((150..250).contains(&refusals.len()), "{} of {SERVICES} rejected", refusals.len());
-    assert!(refusals.iter().all(|refusal| refusal.message.contains(words)), "{:?}", refusals[0]);
-    guarded.see_trouble("mallory", "ACTIVE", words);
+    let expected = "one peer may take 536870912";
+    assert!((150..250).contains(&rejections.len()), "{} of {SERVICES} rejected", rejections.len());
+    assert!(
+        rejections.iter().all(|rejection| rejection.message.contains(expected)),
+        "{:?}",
+        rejections[0]
+    );
+    guarded.wait_for_trouble("mallory", "ACTIVE", expected);
     guarded.delete("mallory");
     // Allow for the rows, a copy during a snapshot, and Raft log and allocator overhead.
     guarded.assert_untouched(2_048);

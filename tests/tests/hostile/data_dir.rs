@@ -7,11 +7,11 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use product_tests::agent::{self, Agent, Plan};
-use product_tests::poll::PATIENCE;
+use product_tests::agent::{self, Agent, AgentSpec};
+use product_tests::poll::WAIT_TIMEOUT;
 use product_tests::scratch::Scratch;
 
-use crate::starts::{refused, refused_start};
+use crate::starts::{startup_error, startup_error_for_command};
 use crate::subject::{Subject, dump};
 use crate::{consul, skipped};
 
@@ -30,35 +30,35 @@ pub(crate) fn contents(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     found
 }
 
-fn plan(node: &str) -> Plan {
-    Plan::new(&consul(), node, "dc1")
+fn plan(node: &str) -> AgentSpec {
+    AgentSpec::new(&consul(), node, "dc1")
 }
 
 #[test]
 fn rejects_second_agent_on_same_data_dir() {
     let subject = Subject::start("second");
     let data = subject.scratch.path("subject-data");
-    let small = |data: &Path| {
+    let files_except_log = |data: &Path| {
         let mut files = contents(data);
         // The running agent may write to the Raft log at any time.
         files.retain(|path, _| !path.ends_with("raft.db") && !path.ends_with("raft.db.watermark"));
         files
     };
-    let files = small(&data);
+    let files = files_except_log(&data);
     // Use a different node ID, which must not overwrite the first agent's.
     let mut second = plan("second");
-    second.more =
+    second.extra_hcl =
         "node_id = \"11111111-2222-3333-4444-555555555555\" partition = \"team\"".to_owned();
-    let said = refused(&subject.scratch, "second.hcl", &second.config(&data));
+    let message = startup_error(&subject.scratch, "second.hcl", &second.config(&data));
     let path = data.display();
     let process = subject.agent.process.id();
     assert_eq!(
-        said,
+        message,
         format!(
             "Error starting agent: data directory \"{path}\" is in use by another agent (process {process}); stop that agent or give this one another data directory"
         )
     );
-    assert_eq!(small(&data), files, "the second agent modified the data directory");
+    assert_eq!(files_except_log(&data), files, "the second agent modified the data directory");
     subject.assert_untouched();
     // The lock is released as soon as the first agent exits, even after SIGKILL.
     let subject = subject.kill_and_restart();
@@ -69,48 +69,51 @@ fn rejects_second_agent_on_same_data_dir() {
 fn rejects_data_dir_that_is_not_a_directory() {
     let scratch = Scratch::new("hostile-no-dir").unwrap();
     let file = scratch.write("file", "mine").unwrap();
-    let said = refused(&scratch, "a.hcl", &plan("x").config(&file));
-    let shown = file.display();
-    assert_eq!(said, format!("Error starting agent: data_dir \"{shown}\" is not a directory"));
+    let message = startup_error(&scratch, "a.hcl", &plan("x").config(&file));
+    let path = file.display();
+    assert_eq!(message, format!("Error starting agent: data_dir \"{path}\" is not a directory"));
     let below = file.join("data");
-    let said = refused(&scratch, "b.hcl", &plan("x").config(&below));
+    let message = startup_error(&scratch, "b.hcl", &plan("x").config(&below));
     assert!(
-        said.contains(&format!("data directory: {}: Not a directory", below.display())),
-        "{said}"
+        message.contains(&format!("data directory: {}: Not a directory", below.display())),
+        "{message}"
     );
     assert_eq!(fs::read_to_string(&file).unwrap(), "mine");
     for name in ["node-id", "agent.lock", "raft"] {
         let data = scratch.path(&format!("odd-{name}"));
-        let (odd, what) =
+        let (conflicting, description) =
             (data.join(name), if name == "raft" { "File exists" } else { "Is a directory" });
         fs::create_dir_all(&data).unwrap();
         if name == "raft" {
-            fs::write(&odd, "mine").unwrap()
+            fs::write(&conflicting, "mine").unwrap()
         } else {
-            fs::create_dir(&odd).unwrap()
+            fs::create_dir(&conflicting).unwrap()
         }
-        let said = refused(&scratch, "c.hcl", &plan("x").config(&data));
-        assert!(said.contains(&odd.display().to_string()) && said.contains(what), "{said}");
+        let message = startup_error(&scratch, "c.hcl", &plan("x").config(&data));
+        assert!(
+            message.contains(&conflicting.display().to_string()) && message.contains(description),
+            "{message}"
+        );
     }
 }
 
 /// Returns a shell prelude under which file permissions are enforced even for root, if there is
 /// one.
-fn heeding(folder: &Path) -> Option<&'static str> {
-    let probe = folder.join("probe");
+fn permission_enforcing_prelude(dir: &Path) -> Option<&'static str> {
+    let probe = dir.join("probe");
     fs::create_dir(&probe).unwrap();
     fs::set_permissions(&probe, fs::Permissions::from_mode(0o500)).unwrap();
-    let ways = [
+    let preludes = [
         "",
         "exec unshare -U \"$0\" \"$@\"",
         "exec setpriv --bounding-set=-dac_override,-dac_read_search \"$0\" \"$@\"",
     ];
-    ways.into_iter().find(|way| {
-        let mut command = agent::shell(Path::new("sh"), way);
-        command.args(["-c", ": > \"$0\""]).arg(probe.join(format!("file-{}", way.len())));
+    preludes.into_iter().find(|prelude| {
+        let mut command = agent::shell(Path::new("sh"), prelude);
+        command.args(["-c", ": > \"$0\""]).arg(probe.join(format!("file-{}", prelude.len())));
         command.stdout(Stdio::null()).stderr(Stdio::null());
         let works =
-            Command::new("sh").args(["-c", &format!("{way}\nexec \"$0\""), "true"]).output();
+            Command::new("sh").args(["-c", &format!("{prelude}\nexec \"$0\""), "true"]).output();
         works.is_ok_and(|output| output.status.success())
             && command.status().is_ok_and(|status| !status.success())
     })
@@ -119,7 +122,7 @@ fn heeding(folder: &Path) -> Option<&'static str> {
 #[test]
 fn rejects_unwritable_data_dir() {
     let scratch = Scratch::new("hostile-read-only").unwrap();
-    let Some(way) = heeding(scratch.folder()) else {
+    let Some(prelude) = permission_enforcing_prelude(scratch.dir()) else {
         skipped(
             "this user bypasses file permissions and cannot drop that privilege on this machine",
         );
@@ -131,18 +134,18 @@ fn rejects_unwritable_data_dir() {
     let start = |mode: u32| {
         fs::set_permissions(&data, fs::Permissions::from_mode(mode)).unwrap();
         let file = scratch.write("a.hcl", &plan("x").config(&data)).unwrap();
-        let mut command = agent::shell(&consul(), way);
+        let mut command = agent::shell(&consul(), prelude);
         command.args(["agent", "-config-file"]).arg(file);
-        let said = refused_start(&scratch, command);
+        let message = startup_error_for_command(&scratch, command);
         fs::set_permissions(&data, fs::Permissions::from_mode(0o700)).unwrap();
-        said
+        message
     };
     for mode in [0o500, 0o000] {
-        let said = start(mode);
-        let begin = format!("Error starting agent: data directory: {}", data.display());
-        let ends = "; check the disk's free space and the permissions of data_dir";
-        assert!(said.starts_with(&begin) && said.contains("Permission denied"), "{said}");
-        assert!(said.ends_with(ends), "{said}");
+        let message = start(mode);
+        let prefix = format!("Error starting agent: data directory: {}", data.display());
+        let suffix = "; check the disk's free space and the permissions of data_dir";
+        assert!(message.starts_with(&prefix) && message.contains("Permission denied"), "{message}");
+        assert!(message.ends_with(suffix), "{message}");
     }
     let files = contents(&data);
     assert_eq!(files.into_values().collect::<Vec<_>>(), [b"mine"]);
@@ -152,7 +155,7 @@ fn rejects_unwritable_data_dir() {
 fn leaves_foreign_data_dir_unmodified() {
     let scratch = Scratch::new("hostile-foreign").unwrap();
     // Consul stores its Raft log in `raft.db` or in a `wal` directory.
-    for (number, (name, words)) in [
+    for (number, (name, expected)) in [
         ("raft/raft.db", "it is damaged or no raft log"),
         ("raft/wal/wal-meta.db", "it holds \"wal\", which another program left there"),
         (
@@ -169,9 +172,12 @@ fn leaves_foreign_data_dir_unmodified() {
         fs::create_dir_all(file.parent().unwrap()).unwrap();
         fs::write(&file, b"\0\0\0\0\0\0\0\0\xed\xda\x0c\xed".repeat(1_000)).unwrap();
         let before = contents(&data);
-        let said = refused(&scratch, "a.hcl", &plan("x").config(&data));
-        assert!(said.contains(words) && said.contains(&data.display().to_string()), "{said}");
-        assert!(said.contains("data directory"), "the error must suggest a fix: {said}");
+        let message = startup_error(&scratch, "a.hcl", &plan("x").config(&data));
+        assert!(
+            message.contains(expected) && message.contains(&data.display().to_string()),
+            "{message}"
+        );
+        assert!(message.contains("data directory"), "the error must suggest a fix: {message}");
         let after = contents(&data);
         assert!(
             before.iter().all(|(path, bytes)| after.get(path) == Some(bytes)),
@@ -183,8 +189,8 @@ fn leaves_foreign_data_dir_unmodified() {
     fs::create_dir(&data).unwrap();
     fs::write(data.join("notes"), "mine").unwrap();
     let mut node = plan("shared");
-    node.more = format!("data_dir = \"{}\"", data.display());
-    let agent = Agent::start(&scratch, node).unwrap_or_else(|why| panic!("{why}"));
+    node.extra_hcl = format!("data_dir = \"{}\"", data.display());
+    let agent = Agent::start(&scratch, node).unwrap_or_else(|error| panic!("{error}"));
     drop(agent);
     assert_eq!(fs::read_to_string(data.join("notes")).unwrap(), "mine");
 }
@@ -198,39 +204,42 @@ fn rejects_damaged_raft_log_without_modifying_it() {
     // After a clean shutdown no recovery runs at startup, so corruption must be detected
     // explicitly.
     agent.process.signal("INT").unwrap();
-    agent.process.wait(PATIENCE).unwrap();
+    agent.process.wait(WAIT_TIMEOUT).unwrap();
     let (plan, data) = (agent.plan.clone(), scratch.path("subject-data"));
     let log = data.join("raft/raft.db");
     let good = fs::read(&log).unwrap();
-    let overwrite = |at: u64, bytes: &[u8]| {
+    let overwrite = |offset: u64, bytes: &[u8]| {
         let mut file = File::options().write(true).open(&log).unwrap();
-        file.seek(SeekFrom::Start(at)).unwrap();
+        file.seek(SeekFrom::Start(offset)).unwrap();
         file.write_all(bytes).unwrap();
     };
     let half = good.len() as u64 / 2;
     let rows = good.windows(6).enumerate().filter(|(_, window)| window == b"ours/5");
-    let rows: Vec<u64> = rows.map(|(at, _)| at as u64).collect();
+    let rows: Vec<u64> = rows.map(|(offset, _)| offset as u64).collect();
     let damages: [(&str, &dyn Fn()); 6] = [
         // Corrupt every occurrence, since freed pages retain stale copies.
-        ("one letter", &|| rows.iter().for_each(|at| overwrite(*at, b"0"))),
+        ("one letter", &|| rows.iter().for_each(|offset| overwrite(*offset, b"0"))),
         ("empty", &|| fs::write(&log, b"").unwrap()),
         ("no magic", &|| overwrite(0, &[0; 64])),
         ("noise", &|| fs::write(&log, vec![0xa5; 200_000]).unwrap()),
         ("half of it", &|| File::options().write(true).open(&log).unwrap().set_len(half).unwrap()),
         ("torn pages", &|| overwrite(4_096, &vec![0xa5; good.len() - 4_096])),
     ];
-    for (what, damage) in damages {
+    for (description, damage) in damages {
         fs::write(&log, &good).unwrap();
         damage();
         let damaged = fs::read(&log).unwrap();
-        let said = refused(&scratch, "damaged.hcl", &plan.config(&data));
-        let begin = format!("Error starting agent: \"{}\" cannot be used: ", log.display());
-        assert!(said.starts_with(&begin), "{what}: {said}");
-        assert!(said.contains("restore the data directory from a backup"), "{what}: {said}");
-        assert!(fs::read(&log).unwrap() == damaged, "{what}: the log was changed");
+        let message = startup_error(&scratch, "damaged.hcl", &plan.config(&data));
+        let prefix = format!("Error starting agent: \"{}\" cannot be used: ", log.display());
+        assert!(message.starts_with(&prefix), "{description}: {message}");
+        assert!(
+            message.contains("restore the data directory from a backup"),
+            "{description}: {message}"
+        );
+        assert!(fs::read(&log).unwrap() == damaged, "{description}: the log was changed");
     }
     fs::write(&log, &good).unwrap();
-    let agent = Agent::start(&scratch, plan).unwrap_or_else(|why| panic!("{why}"));
+    let agent = Agent::start(&scratch, plan).unwrap_or_else(|error| panic!("{error}"));
     assert_eq!(dump(&agent)["/v1/kv/?recurse"], before["/v1/kv/?recurse"]);
 }
 
@@ -239,7 +248,7 @@ fn rejects_damaged_raft_log_without_modifying_it() {
 fn warns_about_and_skips_damaged_service_files() {
     let subject = Subject::start("services");
     let body = r#"{"Name": "second", "Port": 2}"#;
-    subject.agent.ask("PUT", "/v1/agent/service/register", body).unwrap();
+    subject.agent.request_json("PUT", "/v1/agent/service/register", body).unwrap();
     let services = subject.scratch.path("subject-data").join("services");
     fs::write(services.join("second.json"), b"{\"half\": ").unwrap();
     fs::write(services.join("noise.json"), [0xff; 100]).unwrap();

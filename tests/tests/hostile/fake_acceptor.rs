@@ -7,7 +7,7 @@ use hyper::server::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::service::TowerToHyperService;
 use model::{PeeringToken, Secret};
-use product_tests::poll::PATIENCE;
+use product_tests::poll::WAIT_TIMEOUT;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
@@ -29,26 +29,26 @@ pub(crate) const STREAM_SECRET: &str = "5f0c2a4e-stream-secret";
 #[derive(Debug)]
 pub(crate) struct Acceptor {
     pub(crate) address: SocketAddr,
-    openings: mpsc::Receiver<Opening>,
+    pending_streams: mpsc::Receiver<PendingStream>,
     _serving: JoinSet<()>,
 }
 
 /// A stream whose `Open` was received but whose response headers have not been sent.
 #[derive(Debug)]
-pub(crate) struct Opening {
+pub(crate) struct PendingStream {
     inbound: Streaming<ReplicationMessage>,
-    decide: oneshot::Sender<Result<mpsc::Receiver<Frame>, Status>>,
+    decision_tx: oneshot::Sender<Result<mpsc::Receiver<Frame>, Status>>,
 }
 
-impl Opening {
+impl PendingStream {
     pub(crate) fn accept(self) -> Session {
         let (outbound, frames) = mpsc::channel(64);
-        assert!(self.decide.send(Ok(frames)).is_ok(), "the dialer disconnected");
+        assert!(self.decision_tx.send(Ok(frames)).is_ok(), "the dialer disconnected");
         Session { outbound, inbound: self.inbound }
     }
 
-    pub(crate) fn refuse(self, status: Status) {
-        drop(self.decide.send(Err(status)));
+    pub(crate) fn reject(self, status: Status) {
+        drop(self.decision_tx.send(Err(status)));
     }
 }
 
@@ -62,12 +62,12 @@ impl Acceptor {
     pub(crate) async fn start_at(address: &str, tls: Option<Arc<ServerConfig>>) -> Self {
         let listener = TcpListener::bind(address).await.unwrap();
         let address = listener.local_addr().unwrap();
-        let (sender, openings) = mpsc::channel(8);
+        let (sender, pending_streams) = mpsc::channel(8);
         let service = PeerStreamServiceServer::new(Service(sender));
         let routes = Routes::new(service.max_decoding_message_size(usize::MAX)).prepare();
         let mut serving = JoinSet::new();
         serving.spawn(serve(listener, routes, tls.map(TlsAcceptor::from)));
-        Self { address, openings, _serving: serving }
+        Self { address, pending_streams, _serving: serving }
     }
 
     /// Returns a peering token that points to this acceptor.
@@ -76,8 +76,8 @@ impl Acceptor {
     }
 
     /// Waits for the next incoming stream.
-    pub(crate) async fn opening(&mut self) -> Opening {
-        timeout(PATIENCE, self.openings.recv())
+    pub(crate) async fn next_stream(&mut self) -> PendingStream {
+        timeout(WAIT_TIMEOUT, self.pending_streams.recv())
             .await
             .expect("timed out waiting for a dialer")
             .unwrap()
@@ -98,7 +98,7 @@ pub(crate) fn token_for(addresses: &[String], ca: Vec<String>, server_name: &str
 }
 
 #[derive(Debug)]
-struct Service(mpsc::Sender<Opening>);
+struct Service(mpsc::Sender<PendingStream>);
 
 #[tonic::async_trait]
 impl PeerStreamService for Service {
@@ -117,10 +117,10 @@ impl PeerStreamService for Service {
     ) -> Result<Response<Self::StreamResourcesStream>, Status> {
         let mut inbound = request.into_inner();
         inbound.message().await?;
-        let (decide, decided) = oneshot::channel();
-        let opening = Opening { inbound, decide };
-        self.0.send(opening).await.map_err(|_| Status::unavailable("the test is over"))?;
-        let frames = decided.await.map_err(|_| Status::unavailable("the test is over"))??;
+        let (decision_tx, decision_rx) = oneshot::channel();
+        let pending = PendingStream { inbound, decision_tx };
+        self.0.send(pending).await.map_err(|_| Status::unavailable("the test is over"))?;
+        let frames = decision_rx.await.map_err(|_| Status::unavailable("the test is over"))??;
         Ok(Response::new(ReceiverStream::new(frames)))
     }
 }

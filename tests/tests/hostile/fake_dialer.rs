@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use hyper_util::rt::TokioIo;
 use model::PeeringToken;
-use product_tests::poll::PATIENCE;
+use product_tests::poll::WAIT_TIMEOUT;
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio_rustls::TlsConnector;
@@ -62,11 +62,11 @@ pub(crate) async fn dial(token: &PeeringToken) -> Session {
 /// Opens a stream to the token's server with the given peer ID and secret.
 pub(crate) async fn open(token: &PeeringToken, id: &str, secret: &str) -> Result<Session, Status> {
     // After startup, the peering port may be open before its certificate is issued.
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     let mut client = loop {
         match connect(token).await {
             Ok(client) => break client,
-            Err(why) if Instant::now() > deadline => panic!("{why}"),
+            Err(error) if Instant::now() > deadline => panic!("{error}"),
             Err(_) => tokio::task::yield_now().await,
         }
     };

@@ -6,19 +6,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use model::PeeringToken;
 use product_tests::log;
 use product_tests::peers::{Cluster, connect, exports};
-use product_tests::poll::{self, PATIENCE};
+use product_tests::poll::{self, WAIT_TIMEOUT};
 use product_tests::scratch::Scratch;
 use serde_json::{Value, json};
 
 use crate::fake_acceptor::Acceptor;
 use crate::fake_dialer::dial;
-use crate::pulse::{self, Pulse};
+use crate::pulse::{self, Canary};
 use crate::session::Session;
 use crate::{consul, memory};
 
 /// Endpoints whose responses must not change: local catalog data, keys and `beta`'s exports. They
 /// exclude what the background traffic modifies.
-const GUARDED: [&str; 11] = [
+const GUARDED_PATHS: [&str; 11] = [
     "/v1/kv/guarded?recurse",
     "/v1/catalog/nodes",
     "/v1/catalog/services",
@@ -34,16 +34,16 @@ const GUARDED: [&str; 11] = [
 
 /// The server under test, `alpha`, and its well-behaved peer, `beta`.
 #[derive(Debug)]
-pub(crate) struct Guarded {
+pub(crate) struct GuardedCluster {
     pub(crate) alpha: Cluster,
     pub(crate) beta: Cluster,
     pub(crate) scratch: Scratch,
     before: BTreeMap<&'static str, Value>,
-    pulse: Pulse,
-    mark: u64,
+    pulse: Canary,
+    baseline_memory: u64,
 }
 
-impl Guarded {
+impl GuardedCluster {
     pub(crate) fn start(purpose: &str) -> Self {
         Self::start_with(purpose, |_| {})
     }
@@ -56,30 +56,30 @@ impl Guarded {
         let beta = Cluster::start(&scratch, &consul(), "beta", "alpha");
         connect(&alpha, &beta);
         // No TTL check, because a restart would change its status.
-        alpha.ask("PUT", "/v1/agent/service/register", r#"{"Name": "web", "Port": 9001}"#);
+        alpha.request_json("PUT", "/v1/agent/service/register", r#"{"Name": "web", "Port": 9001}"#);
         for number in 0..10 {
-            alpha.ask("PUT", &format!("/v1/kv/guarded/{number}"), "ours");
+            alpha.request_json("PUT", &format!("/v1/kv/guarded/{number}"), "ours");
         }
         beta.register("web", 9_101);
         beta.register(pulse::SERVICE, 9_102);
         beta.export(&["web", pulse::SERVICE]);
-        alpha.see_imported("web", "passing");
-        alpha.see_imported(pulse::SERVICE, "passing");
-        alpha.see("/v1/health/service/web", "the local web service is registered", |rows| {
+        alpha.wait_for_imported("web", "passing");
+        alpha.wait_for_imported(pulse::SERVICE, "passing");
+        alpha.wait_for("/v1/health/service/web", "the local web service is registered", |rows| {
             rows[0]["Checks"][0]["CheckID"] == "serfHealth"
         });
         prepare(&alpha);
         let before = dump(&alpha);
-        let pulse = Pulse::start(&beta, &alpha, Vec::new());
-        let mark = memory::mark(alpha.agent.process.id());
-        Self { alpha, beta, scratch, before, pulse, mark }
+        let pulse = Canary::start(&beta, &alpha, Vec::new());
+        let baseline_memory = memory::reset_peak(alpha.agent.process.id());
+        Self { alpha, beta, scratch, before, pulse, baseline_memory }
     }
 
     /// Generates a token for the peering `name`, creating it if necessary.
     pub(crate) fn token(&self, name: &str) -> PeeringToken {
         let body = json!({ "PeerName": name }).to_string();
-        let answer = self.alpha.ask("POST", "/v1/peering/token", &body);
-        PeeringToken::decode(answer["PeeringToken"].as_str().unwrap()).unwrap()
+        let response = self.alpha.request_json("POST", "/v1/peering/token", &body);
+        PeeringToken::decode(response["PeeringToken"].as_str().unwrap()).unwrap()
     }
 
     /// Dials `alpha` as the peer `mallory` and returns the open stream.
@@ -101,55 +101,65 @@ impl Guarded {
 
     /// Exports exactly these services to these peers.
     pub(crate) fn export(&self, peers: &[impl AsRef<str>], services: &[impl AsRef<str>]) {
-        self.alpha.ask("PUT", "/v1/config", &exports(services, peers));
+        self.alpha.request_json("PUT", "/v1/config", &exports(services, peers));
     }
 
     /// Deletes a peering and waits until it is gone.
     pub(crate) fn delete(&self, name: &str) {
-        self.alpha.ask("DELETE", &format!("/v1/peering/{name}"), "");
+        self.alpha.request_json("DELETE", &format!("/v1/peering/{name}"), "");
         let gone = || match self.alpha.agent.request("GET", &format!("/v1/peering/{name}"), "")? {
-            answer if answer.status == 404 => Ok(()),
-            answer => Err(format!("{} {}", answer.status, answer.body)),
+            response if response.status == 404 => Ok(()),
+            response => Err(format!("{} {}", response.status, response.body)),
         };
-        poll::until(PATIENCE, gone).unwrap_or_else(|why| panic!("{name} is still there: {why}"));
+        poll::until(WAIT_TIMEOUT, gone)
+            .unwrap_or_else(|error| panic!("{name} is still there: {error}"));
     }
 
     /// Returns the names of `alpha`'s peerings.
     pub(crate) fn peerings(&self) -> Vec<String> {
-        let rows = self.alpha.ask("GET", "/v1/peerings", "");
+        let rows = self.alpha.request_json("GET", "/v1/peerings", "");
         let names = rows.as_array().into_iter().flatten().map(|row| row["Name"].as_str());
         names.map(|name| name.unwrap_or_default().to_owned()).collect()
     }
 
     /// Waits until `consul peering read` shows `state` and a `Trouble` field containing the given
     /// text.
-    pub(crate) fn see_trouble(&self, name: &str, state: &str, words: &str) {
+    pub(crate) fn wait_for_trouble(&self, name: &str, state: &str, expected: &str) {
         let read = || {
             let output = self.alpha.agent.cli(&["peering", "read", "-name", name])?;
-            let said = String::from_utf8_lossy(&output.stdout).into_owned();
+            let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
             let field = |label: &str| {
-                let line = said.lines().find_map(|line| line.strip_prefix(label));
+                let line = stdout.lines().find_map(|line| line.strip_prefix(label));
                 line.unwrap_or_default().trim().to_owned()
             };
             let trouble = field("Trouble:");
-            let is_so = field("State:") == state && trouble.contains(words);
+            let matches = field("State:") == state && trouble.contains(expected);
             // Empty expected text means that there must be no trouble.
-            if is_so && (trouble.is_empty() == words.is_empty()) { Ok(()) } else { Err(said) }
+            if matches && (trouble.is_empty() == expected.is_empty()) {
+                Ok(())
+            } else {
+                Err(stdout)
+            }
         };
-        poll::until(PATIENCE, read)
-            .unwrap_or_else(|said| panic!("{name} is not {state} with {words:?}:\n{said}"));
+        poll::until(WAIT_TIMEOUT, read)
+            .unwrap_or_else(|stdout| panic!("{name} is not {state} with {expected:?}:\n{stdout}"));
     }
 
     /// Waits until the peering is in this state.
-    pub(crate) fn see_state(&self, name: &str, state: &str) {
+    pub(crate) fn wait_for_state(&self, name: &str, state: &str) {
         let path = format!("/v1/peering/{name}");
-        let seen = self.alpha.agent.await_json(&path, PATIENCE, state, |row| row["State"] == state);
-        seen.unwrap_or_else(|why| panic!("{why}"));
+        let result =
+            self.alpha.agent.await_json(&path, WAIT_TIMEOUT, state, |row| row["State"] == state);
+        result.unwrap_or_else(|error| panic!("{error}"));
     }
 
     /// Returns the node, address and ID of each imported instance of a service.
     pub(crate) fn imported(&self, peer: &str, service: &str) -> Vec<String> {
-        let rows = self.alpha.ask("GET", &format!("/v1/health/service/{service}?peer={peer}"), "");
+        let rows = self.alpha.request_json(
+            "GET",
+            &format!("/v1/health/service/{service}?peer={peer}"),
+            "",
+        );
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let line = |row: &Value| {
             let Value::Object(row) = row else { panic!("not an object: {row}") };
@@ -161,7 +171,8 @@ impl Guarded {
 
     /// Counts the services imported from `peer`.
     pub(crate) fn imported_services(&self, peer: &str) -> usize {
-        let services = self.alpha.ask("GET", &format!("/v1/catalog/services?peer={peer}"), "");
+        let services =
+            self.alpha.request_json("GET", &format!("/v1/catalog/services?peer={peer}"), "");
         services.as_object().map_or(0, serde_json::Map::len)
     }
 
@@ -170,39 +181,39 @@ impl Guarded {
     pub(crate) fn kill_and_restart(self) -> Self {
         let Self { alpha, beta, scratch, before, pulse, .. } = self;
         let Cluster { agent, peer } = alpha;
-        let mut agent = agent.kill_and_launch().unwrap_or_else(|why| panic!("{why}"));
-        let keys = pulse.cut();
-        agent.wait_for_leader().unwrap_or_else(|why| panic!("{why}"));
+        let mut agent = agent.kill_and_launch().unwrap_or_else(|error| panic!("{error}"));
+        let keys = pulse.abort();
+        agent.wait_for_leader().unwrap_or_else(|error| panic!("{error}"));
         let alpha = Cluster { agent, peer };
-        let pulse = Pulse::start(&beta, &alpha, keys);
-        let mark = memory::mark(alpha.agent.process.id());
-        Self { alpha, beta, scratch, before, pulse, mark }
+        let pulse = Canary::start(&beta, &alpha, keys);
+        let baseline_memory = memory::reset_peak(alpha.agent.process.id());
+        Self { alpha, beta, scratch, before, pulse, baseline_memory }
     }
 
     /// Returns the memory growth since the baseline, in MiB.
-    pub(crate) fn grown(&self) -> u64 {
-        memory::grown(self.alpha.agent.process.id(), self.mark)
+    pub(crate) fn memory_growth(&self) -> u64 {
+        memory::peak_growth(self.alpha.agent.process.id(), self.baseline_memory)
     }
 
     /// Asserts that local data and the good peering are intact, no acknowledged write was lost,
     /// peak memory grew by at most `mebibytes`, and the server shuts down cleanly.
     pub(crate) fn assert_untouched(self, mebibytes: u64) {
-        let Self { mut alpha, beta, pulse, before, mark, .. } = self;
+        let Self { mut alpha, beta, pulse, before, baseline_memory, .. } = self;
         let keys = pulse.finish();
         let after = dump(&alpha);
         for (path, rows) in &before {
             assert_eq!(&after[path], rows, "{path} has changed");
         }
-        let stored = alpha.ask("GET", "/v1/kv/pulse?keys", "");
+        let stored = alpha.request_json("GET", "/v1/kv/pulse?keys", "");
         let stored: BTreeSet<&str> =
             stored.as_array().into_iter().flatten().filter_map(Value::as_str).collect();
         let lost = keys.iter().find(|key| !stored.contains(key.as_str()));
         assert_eq!(lost, None, "an acknowledged key was lost");
-        alpha.see_state("ACTIVE");
-        beta.see_state("ACTIVE");
-        memory::assert_bounded(alpha.agent.process.id(), mark, mebibytes);
+        alpha.wait_for_state("ACTIVE");
+        beta.wait_for_state("ACTIVE");
+        memory::assert_bounded(alpha.agent.process.id(), baseline_memory, mebibytes);
         alpha.agent.process.signal("INT").unwrap();
-        alpha.agent.process.wait(PATIENCE).unwrap();
+        alpha.agent.process.wait(WAIT_TIMEOUT).unwrap();
         for cluster in [&alpha, &beta] {
             assert_eq!(log::panic_line(&cluster.agent.process.log()), None);
         }
@@ -212,10 +223,10 @@ impl Guarded {
 /// Establishes a peering on `cluster`. The error is the response body.
 pub(crate) fn establish(cluster: &Cluster, name: &str, token: &str) -> Result<(), String> {
     let body = json!({ "PeerName": name, "PeeringToken": token }).to_string();
-    let answer = cluster.agent.request("POST", "/v1/peering/establish", &body).unwrap();
-    if answer.status == 200 { Ok(()) } else { Err(answer.body) }
+    let response = cluster.agent.request("POST", "/v1/peering/establish", &body).unwrap();
+    if response.status == 200 { Ok(()) } else { Err(response.body) }
 }
 
 fn dump(alpha: &Cluster) -> BTreeMap<&'static str, Value> {
-    GUARDED.into_iter().map(|path| (path, alpha.ask("GET", path, ""))).collect()
+    GUARDED_PATHS.into_iter().map(|path| (path, alpha.request_json("GET", path, ""))).collect()
 }

@@ -4,19 +4,19 @@ use std::fs;
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
 
-use product_tests::agent::{Agent, Plan};
-use product_tests::poll::{self, PATIENCE};
+use product_tests::agent::{Agent, AgentSpec};
+use product_tests::poll::{self, WAIT_TIMEOUT};
 use product_tests::ports;
 use product_tests::scratch::Scratch;
 
-use crate::sockets::{allow_many_open_files, connect, connect_from, exchange, rest};
-use crate::subject::{Subject, is_answered};
+use crate::sockets::{connect, connect_from, exchange, raise_open_file_limit, read_until_closed};
+use crate::subject::{Subject, probe};
 use crate::{consul, skipped};
 
 /// Default of `limits.http_max_conns_per_client`, as in Consul.
-const PER_CLIENT: usize = 200;
-const HALF_A_HEAD: &[u8] = b"GET /v1/status/leader HTTP/1.1\r\nHost: x\r\nX-Odd";
-const HALF_A_BODY: &[u8] =
+const MAX_CONNS_PER_CLIENT: usize = 200;
+const PARTIAL_HEAD: &[u8] = b"GET /v1/status/leader HTTP/1.1\r\nHost: x\r\nX-Odd";
+const PARTIAL_BODY: &[u8] =
     b"PUT /v1/kv/ours/1 HTTP/1.1\r\nHost: x\r\nContent-Length: 100\r\n\r\nhalf";
 
 /// Returns a distinct loopback source address for each `number`.
@@ -24,7 +24,7 @@ fn attacker(number: usize) -> Ipv4Addr {
     Ipv4Addr::new(127, 0, 1, u8::try_from(number + 1).unwrap())
 }
 
-fn half(source: Ipv4Addr, port: u16, bytes: &[u8]) -> TcpStream {
+fn send_partial(source: Ipv4Addr, port: u16, bytes: &[u8]) -> TcpStream {
     let mut stream = connect_from(source, port).unwrap();
     stream.write_all(bytes).unwrap();
     stream
@@ -35,28 +35,32 @@ fn open_files(subject: &Subject) -> usize {
 }
 
 /// Starts an agent under the given `ulimit` command.
-fn limited(purpose: &str, ulimit: &str) -> Subject {
+fn start_with_ulimit(purpose: &str, ulimit: &str) -> Subject {
     let scratch = Scratch::new(&format!("hostile-{purpose}")).unwrap();
-    let plan = Plan::new(&consul(), "subject", "dc1");
-    let mut agent = Agent::launch_after(&scratch, plan, ulimit).unwrap();
-    agent.wait_for_leader().unwrap_or_else(|why| panic!("{why}"));
-    Subject::around(scratch, agent)
+    let plan = AgentSpec::new(&consul(), "subject", "dc1");
+    let mut agent = Agent::launch_with_prelude(&scratch, plan, ulimit).unwrap();
+    agent.wait_for_leader().unwrap_or_else(|error| panic!("{error}"));
+    Subject::from_agent(scratch, agent)
 }
 
 #[test]
 fn partial_requests_do_not_block_other_clients() {
     let subject = Subject::start("half");
     let port = subject.agent.plan.http;
-    let halves: Vec<TcpStream> = (0..190)
+    let connections: Vec<TcpStream> = (0..190)
         .map(|n| {
-            half(Ipv4Addr::LOCALHOST, port, if n % 2 == 0 { HALF_A_HEAD } else { HALF_A_BODY })
+            send_partial(
+                Ipv4Addr::LOCALHOST,
+                port,
+                if n % 2 == 0 { PARTIAL_HEAD } else { PARTIAL_BODY },
+            )
         })
         .collect();
     for _ in 0..50 {
-        is_answered(port).unwrap();
+        probe(port).unwrap();
     }
-    subject.assert_answers_others();
-    drop(halves);
+    subject.assert_serves_other_clients();
+    drop(connections);
     subject.assert_untouched();
     subject.assert_memory(24);
 }
@@ -65,30 +69,30 @@ fn partial_requests_do_not_block_other_clients() {
 fn connection_limit_is_per_client_address() {
     let subject = Subject::start("seats");
     let port = subject.agent.plan.http;
-    let mut seated: Vec<TcpStream> =
-        (0..PER_CLIENT).map(|_| half(attacker(0), port, HALF_A_HEAD)).collect();
-    let refused = || {
+    let mut connected: Vec<TcpStream> =
+        (0..MAX_CONNS_PER_CLIENT).map(|_| send_partial(attacker(0), port, PARTIAL_HEAD)).collect();
+    let rejected = || {
         let mut stream = connect_from(attacker(0), port).unwrap();
-        let answer = rest(&mut stream);
-        if answer.is_empty() { Err("no response".to_owned()) } else { Ok(answer) }
+        let response = read_until_closed(&mut stream);
+        if response.is_empty() { Err("no response".to_owned()) } else { Ok(response) }
     };
-    let answer = refused().unwrap();
-    assert!(answer.starts_with("HTTP/1.1 429 Too Many Requests\r\n"), "{answer}");
+    let response = rejected().unwrap();
+    assert!(response.starts_with("HTTP/1.1 429 Too Many Requests\r\n"), "{response}");
     assert!(
-        answer.ends_with("\r\n\r\ntoo many open connections from this address: close some.\n"),
-        "{answer}"
+        response.ends_with("\r\n\r\ntoo many open connections from this address: close some.\n"),
+        "{response}"
     );
-    is_answered(port).unwrap();
-    subject.assert_answers_others();
-    seated.pop();
+    probe(port).unwrap();
+    subject.assert_serves_other_clients();
+    connected.pop();
     // The slot is released once the agent notices the close.
-    let served = poll::until(PATIENCE, || {
+    let served = poll::until(WAIT_TIMEOUT, || {
         let mut stream = connect_from(attacker(0), port).map_err(|e| e.to_string())?;
         stream
             .write_all(b"GET /v1/status/leader HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
             .map_err(|e| e.to_string())?;
-        let answer = rest(&mut stream);
-        if answer.starts_with("HTTP/1.1 200 ") { Ok(()) } else { Err(answer) }
+        let response = read_until_closed(&mut stream);
+        if response.starts_with("HTTP/1.1 200 ") { Ok(()) } else { Err(response) }
     });
     assert_eq!(served, Ok(()));
     subject.assert_untouched();
@@ -97,37 +101,37 @@ fn connection_limit_is_per_client_address() {
 /// The log must identify the client so that the operator can find it.
 #[test]
 fn logs_client_at_connection_limit_and_serves_local_cli() {
-    const ASKED: &[u8] =
+    const REQUEST: &[u8] =
         b"GET /v1/catalog/services HTTP/1.1\r\nHost: x\r\nUser-Agent: billing-cron/1.0\r\n\r\n";
     let subject = Subject::start("crowd");
     let (agent, port) = (&subject.agent, subject.agent.plan.http);
-    let seated = || {
-        let mut stream = half(Ipv4Addr::LOCALHOST, port, ASKED);
+    let connected = || {
+        let mut stream = send_partial(Ipv4Addr::LOCALHOST, port, REQUEST);
         let mut first = [0];
         stream.read_exact(&mut first).map(|()| stream)
     };
     // The last connection from the setup may take a moment to close.
-    let mut crowd = Vec::new();
-    poll::until(PATIENCE, || {
-        while crowd.len() < PER_CLIENT {
-            crowd.push(seated()?);
+    let mut connections = Vec::new();
+    poll::until(WAIT_TIMEOUT, || {
+        while connections.len() < MAX_CONNS_PER_CLIENT {
+            connections.push(connected()?);
         }
         let last = b"GET /v1/status/leader HTTP/1.1\r\nConnection: close\r\n\r\n";
-        let refused = rest(&mut half(Ipv4Addr::LOCALHOST, port, last));
-        if refused.contains(" 429 ") { Ok(()) } else { Err(std::io::Error::other(refused)) }
+        let rejected = read_until_closed(&mut send_partial(Ipv4Addr::LOCALHOST, port, last));
+        if rejected.contains(" 429 ") { Ok(()) } else { Err(std::io::Error::other(rejected)) }
     })
     .unwrap();
     let members = agent.cli(&["members"]).unwrap();
     assert!(members.status.success(), "{members:?}");
     // A long-lived command is still rejected, and reports why.
     let monitor = agent.cli(&["monitor"]).unwrap();
-    let said = String::from_utf8_lossy(&monitor.stderr).into_owned();
-    assert!(said.contains("429 (too many open connections from this address"), "{monitor:?}");
+    let message = String::from_utf8_lossy(&monitor.stderr).into_owned();
+    assert!(message.contains("429 (too many open connections from this address"), "{monitor:?}");
     let log = agent.process.log();
     let expected = "127.0.0.1 holds 200 HTTP connections (limit 200), most of them GET /v1/catalog/services by billing-cron/1.0";
     assert_eq!(log.matches(expected).count(), 1, "{log}");
-    drop(crowd);
-    poll::until(PATIENCE, || is_answered(port)).unwrap();
+    drop(connections);
+    poll::until(WAIT_TIMEOUT, || probe(port)).unwrap();
     subject.assert_untouched();
 }
 
@@ -135,30 +139,34 @@ fn logs_client_at_connection_limit_and_serves_local_cli() {
 /// the usual soft limit of 1024 files.
 #[test]
 fn ten_thousand_partial_heads_use_bounded_memory() {
-    let mine = allow_many_open_files();
-    let attackers = usize::try_from(mine.saturating_sub(500)).unwrap_or(usize::MAX) / PER_CLIENT;
+    let file_limit = raise_open_file_limit();
+    let attackers = usize::try_from(file_limit.saturating_sub(500)).unwrap_or(usize::MAX)
+        / MAX_CONNS_PER_CLIENT;
     let attackers = attackers.min(50);
     if attackers < 50 {
-        skipped(&format!("all but {attackers} attackers: this machine allows {mine} open files"));
+        skipped(&format!(
+            "all but {attackers} attackers: this machine allows {file_limit} open files"
+        ));
     }
-    let subject = limited("idle", "ulimit -S -n 1024");
+    let subject = start_with_ulimit("idle", "ulimit -S -n 1024");
     let port = subject.agent.plan.http;
     let before = open_files(&subject);
-    let mut halves = Vec::new();
+    let mut connections = Vec::new();
     for attacker in (0..attackers).map(attacker) {
-        halves.extend((0..PER_CLIENT).map(|_| half(attacker, port, HALF_A_HEAD)));
-        is_answered(port).unwrap();
+        connections
+            .extend((0..MAX_CONNS_PER_CLIENT).map(|_| send_partial(attacker, port, PARTIAL_HEAD)));
+        probe(port).unwrap();
     }
     // Every connection is accepted; none is rejected or left in the backlog.
-    let seated = poll::until(PATIENCE, || match open_files(&subject) {
-        files if files > halves.len() => Ok(()),
+    let connected = poll::until(WAIT_TIMEOUT, || match open_files(&subject) {
+        files if files > connections.len() => Ok(()),
         files => Err(files),
     });
-    assert_eq!(seated, Ok(()), "expected {} open connections", halves.len());
-    subject.assert_answers_others();
+    assert_eq!(connected, Ok(()), "expected {} open connections", connections.len());
+    subject.assert_serves_other_clients();
     subject.assert_memory(300);
-    drop(halves);
-    let closed = poll::until(PATIENCE, || match open_files(&subject) {
+    drop(connections);
+    let closed = poll::until(WAIT_TIMEOUT, || match open_files(&subject) {
         files if files <= before + 2 => Ok(()),
         files => Err(files),
     });
@@ -170,39 +178,42 @@ fn ten_thousand_partial_heads_use_bounded_memory() {
 /// agent recovers.
 #[test]
 fn serves_existing_connections_when_out_of_descriptors() {
-    allow_many_open_files();
-    let subject = limited("descriptors", "ulimit -n 128");
+    raise_open_file_limit();
+    let subject = start_with_ulimit("descriptors", "ulimit -n 128");
     let port = subject.agent.plan.http;
     let mut connected = connect(port);
-    let mut ask = |request: &str| {
+    let mut send = |request: &str| {
         connected.write_all(request.as_bytes()).unwrap();
-        let mut answer = [0; 12];
-        connected.read_exact(&mut answer).unwrap();
+        let mut response = [0; 12];
+        connected.read_exact(&mut response).unwrap();
         let mut rest = [0; 4_096];
         let _ = connected.read(&mut rest).unwrap();
-        String::from_utf8_lossy(&answer).into_owned()
+        String::from_utf8_lossy(&response).into_owned()
     };
     let put = |n: usize| {
         format!("PUT /v1/kv/taken/{n} HTTP/1.1\r\nHost: x\r\nContent-Length: 4\r\n\r\nkept")
     };
-    assert_eq!(ask(&put(0)), "HTTP/1.1 200");
+    assert_eq!(send(&put(0)), "HTTP/1.1 200");
     let idle: Vec<TcpStream> = (0..150)
-        .map(|n| half(attacker(0), port, if n % 2 == 0 { b"" } else { HALF_A_HEAD }))
+        .map(|n| send_partial(attacker(0), port, if n % 2 == 0 { b"" } else { PARTIAL_HEAD }))
         .collect();
     let full =
-        poll::until(PATIENCE, || if open_files(&subject) >= 128 { Ok(()) } else { Err("room") });
+        poll::until(
+            WAIT_TIMEOUT,
+            || if open_files(&subject) >= 128 { Ok(()) } else { Err("room") },
+        );
     assert_eq!(full, Ok(()));
     for n in 1..20 {
-        assert_eq!(ask(&put(n)), "HTTP/1.1 200");
+        assert_eq!(send(&put(n)), "HTTP/1.1 200");
     }
     drop(idle);
-    let served = poll::until(PATIENCE, || is_answered(port));
+    let served = poll::until(WAIT_TIMEOUT, || probe(port));
     assert_eq!(served, Ok(()));
     let subject = subject.kill_and_restart();
-    let keys = subject.agent.ask("GET", "/v1/kv/taken?keys", "").unwrap();
+    let keys = subject.agent.request_json("GET", "/v1/kv/taken?keys", "").unwrap();
     assert_eq!(keys.as_array().map(Vec::len), Some(20));
-    subject.agent.ask("DELETE", "/v1/kv/taken?recurse", "").unwrap();
-    subject.assert_answers_others();
+    subject.agent.request_json("DELETE", "/v1/kv/taken?recurse", "").unwrap();
+    subject.assert_serves_other_clients();
 }
 
 /// Other clients are still served, and buffered responses are bounded.
@@ -212,41 +223,41 @@ fn non_reading_clients_do_not_block_others() {
     let port = subject.agent.plan.http;
     for n in 0..8 {
         let value = "x".repeat(500_000);
-        subject.agent.ask("PUT", &format!("/v1/kv/large/{n}"), &value).unwrap();
+        subject.agent.request_json("PUT", &format!("/v1/kv/large/{n}"), &value).unwrap();
     }
     let many = "GET /v1/kv/large/?recurse HTTP/1.1\r\nHost: x\r\n\r\n".repeat(50);
     let unread: Vec<TcpStream> =
-        (0..20).map(|_| half(attacker(0), port, many.as_bytes())).collect();
+        (0..20).map(|_| send_partial(attacker(0), port, many.as_bytes())).collect();
     for _ in 0..20 {
-        is_answered(port).unwrap();
+        probe(port).unwrap();
     }
     drop(unread);
-    subject.agent.ask("DELETE", "/v1/kv/large?recurse", "").unwrap();
+    subject.agent.request_json("DELETE", "/v1/kv/large?recurse", "").unwrap();
     subject.assert_untouched();
     subject.assert_memory(256);
 }
 
 #[test]
 fn closes_idle_grpc_connections() {
-    allow_many_open_files();
-    let plain = ports::one();
-    let subject = Subject::with("grpc", &format!("ports {{ grpc = {plain} }}"));
+    raise_open_file_limit();
+    let plain = ports::free_port();
+    let subject = Subject::start_with_config("grpc", &format!("ports {{ grpc = {plain} }}"));
     let tls = subject.agent.plan.grpc_tls;
     let before = open_files(&subject);
     let hello = b"\x16\x03\x01\x02\x00\x01\x00\x01";
     let silent: Vec<TcpStream> = (0..1_000)
         .map(|n| {
-            half(
+            send_partial(
                 attacker(n % 20),
                 if n % 2 == 0 { tls } else { plain },
                 if n % 4 < 2 { b"" } else { hello },
             )
         })
         .collect();
-    is_answered(subject.agent.plan.http).unwrap();
-    subject.assert_answers_others();
+    probe(subject.agent.plan.http).unwrap();
+    subject.assert_serves_other_clients();
     // The handshake timeout is ten seconds.
-    let closed = poll::until(PATIENCE, || match open_files(&subject) {
+    let closed = poll::until(WAIT_TIMEOUT, || match open_files(&subject) {
         files if files <= before + 2 => Ok(()),
         files => Err(files),
     });
@@ -258,12 +269,12 @@ fn closes_idle_grpc_connections() {
 
 #[test]
 fn closes_idle_dns_connections() {
-    allow_many_open_files();
-    let port = ports::one();
-    let subject = Subject::with("dns-idle", &format!("ports {{ dns = {port} }}"));
+    raise_open_file_limit();
+    let port = ports::free_port();
+    let subject = Subject::start_with_config("dns-idle", &format!("ports {{ dns = {port} }}"));
     // Send either nothing or the start of a 64 KiB message.
     let silent: Vec<TcpStream> = (0..1_500)
-        .map(|n| half(attacker(0), port, if n % 2 == 0 { b"" } else { b"\xff\xff\x07" }))
+        .map(|n| send_partial(attacker(0), port, if n % 2 == 0 { b"" } else { b"\xff\xff\x07" }))
         .collect();
     let question = [
         &[7, 7, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0][..],
@@ -273,7 +284,7 @@ fn closes_idle_dns_connections() {
     let framed = [&[0, u8::try_from(question.len()).unwrap()][..], &question].concat();
     // UDP is unaffected.
     let socket = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
-    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    socket.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
     socket.send_to(&question, ("127.0.0.1", port)).unwrap();
     let mut reply = [0; 512];
     assert!(socket.recv(&mut reply).unwrap() > question.len());
@@ -291,8 +302,8 @@ fn closes_idle_dns_connections() {
 /// An HTTP request to a non-HTTP port is dropped without side effects.
 #[test]
 fn closes_http_requests_to_non_http_ports() {
-    let dns = ports::one();
-    let subject = Subject::with("other-ports", &format!("ports {{ dns = {dns} }}"));
+    let dns = ports::free_port();
+    let subject = Subject::start_with_config("other-ports", &format!("ports {{ dns = {dns} }}"));
     for port in [subject.agent.plan.grpc_tls, dns] {
         exchange(port, b"GET /v1/status/leader HTTP/1.1\r\nHost: x\r\n\r\n");
     }

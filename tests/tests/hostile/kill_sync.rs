@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Instant;
 
 use product_tests::peers::Cluster;
-use product_tests::poll::{self, PATIENCE};
+use product_tests::poll::{self, WAIT_TIMEOUT};
 use serde_json::{Value, json};
 use wire::peerstream::ExportedServiceList;
 use wire::peerstream::replication_message::Payload;
@@ -14,8 +14,8 @@ use wire::type_url::{EXPORTED_SERVICE, EXPORTED_SERVICE_LIST};
 
 use crate::consul;
 use crate::fake_dialer::{exchange, open};
-use crate::guarded::{Guarded, establish};
-use crate::payload::single;
+use crate::guarded::{GuardedCluster, establish};
+use crate::payload::single_instance;
 
 /// Number of services per side, enough for a sync to span many Raft entries.
 const SERVICES: usize = 300;
@@ -29,20 +29,21 @@ fn register(cluster: &Cluster, names: &[String]) {
     for name in names {
         let service = json!({ "Service": name, "Tags": [name.repeat(20_000 / name.len())] });
         let row = json!({ "Node": "far", "Address": "192.0.2.1", "Service": service });
-        cluster.ask("PUT", "/v1/catalog/register", &row.to_string());
+        cluster.request_json("PUT", "/v1/catalog/register", &row.to_string());
     }
 }
 
 /// Starts a real server for the peering `gamma`. Each side names the peering after the other's
 /// node.
-fn gamma(guarded: &Guarded, binary: &Path) -> Cluster {
+fn gamma(guarded: &GuardedCluster, binary: &Path) -> Cluster {
     Cluster::start(&guarded.scratch, binary, "gamma", "alpha")
 }
 
 /// Waits until the importer matches the exporter for all of `names`.
-fn see_the_same(exporter: &Cluster, importer: &Cluster, peer: &str, names: &[String]) {
+fn wait_for_convergence(exporter: &Cluster, importer: &Cluster, peer: &str, names: &[String]) {
     let services = |cluster: &Cluster, query: &str| {
-        let services = cluster.agent.ask("GET", &format!("/v1/catalog/services{query}"), "")?;
+        let services =
+            cluster.agent.request_json("GET", &format!("/v1/catalog/services{query}"), "")?;
         let tags = names.iter().map(|name| (name.clone(), services[name].clone()));
         Ok::<Vec<(String, Value)>, String>(tags.collect())
     };
@@ -52,24 +53,24 @@ fn see_the_same(exporter: &Cluster, importer: &Cluster, peer: &str, names: &[Str
         let missing = theirs.iter().zip(&ours).filter(|(their, our)| their != our).count();
         if missing == 0 { Ok(()) } else { Err(format!("{missing} of {} differ", names.len())) }
     };
-    poll::until(PATIENCE, same).unwrap_or_else(|why| panic!("{peer}: {why}"));
+    poll::until(WAIT_TIMEOUT, same).unwrap_or_else(|error| panic!("{peer}: {error}"));
 }
 
 /// Returns the names of the services imported from `peer`.
 fn imported(cluster: &Cluster, peer: &str) -> BTreeSet<String> {
-    let services = cluster.ask("GET", &format!("/v1/catalog/services?peer={peer}"), "");
+    let services = cluster.request_json("GET", &format!("/v1/catalog/services?peer={peer}"), "");
     services.as_object().into_iter().flatten().map(|(name, _)| name.clone()).collect()
 }
 
 /// Returns the imported names at a point in the middle of a sync. Restarts the sync if it finishes
 /// before being observed.
-fn under_way(
+fn catch_sync_in_progress(
     exporter: &Cluster,
     importer: &Cluster,
     peer: &str,
     names: &[String],
 ) -> BTreeSet<String> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     loop {
         let found = imported(importer, peer);
         if (1..SERVICES).contains(&found.len()) {
@@ -83,7 +84,7 @@ fn under_way(
         if !found.is_empty() {
             exporter.export(&[""; 0]);
             let path = format!("/v1/catalog/services?peer={peer}");
-            importer.see(&path, "nothing is imported", |services| *services == json!({}));
+            importer.wait_for(&path, "nothing is imported", |services| *services == json!({}));
             exporter.export(names);
         }
     }
@@ -92,7 +93,7 @@ fn under_way(
 /// An ACK means that the import is durable.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn acknowledged_imports_survive_sigkill() {
-    let mut guarded = Guarded::start("kill-importer");
+    let mut guarded = GuardedCluster::start("kill-importer");
     let token = guarded.token("mallory");
     let secret = exchange(&token).await.unwrap();
     for round in 0..3 {
@@ -102,7 +103,7 @@ async fn acknowledged_imports_survive_sigkill() {
         // All of these fit in the flow-control window. Wait for half of the ACKs.
         for number in 0..60 {
             let name = name(number);
-            mallory.upsert(EXPORTED_SERVICE, &name, &name, &single(&name)).await;
+            mallory.upsert(EXPORTED_SERVICE, &name, &name, &single_instance(&name)).await;
         }
         while acknowledged.len() < 30 {
             if let Payload::Request(request) = mallory.next().await.unwrap()
@@ -119,12 +120,12 @@ async fn acknowledged_imports_survive_sigkill() {
     }
     // The same secret reopens the stream, and the service list removes stale imports.
     let mut mallory = open(&token, &token.peer_id, &secret).await.unwrap();
-    mallory.upsert(EXPORTED_SERVICE, "1", "last", &single("last")).await;
+    mallory.upsert(EXPORTED_SERVICE, "1", "last", &single_instance("last")).await;
     let list = ExportedServiceList { services: vec!["last".into()] };
     mallory.upsert(EXPORTED_SERVICE_LIST, "2", "exported-service-list", &list).await;
-    assert_eq!(mallory.answer("2").await, None);
+    assert_eq!(mallory.wait_for_ack("2").await, None);
     assert_eq!(imported(&guarded.alpha, "mallory"), BTreeSet::from(["last".to_owned()]));
-    guarded.see_state("mallory", "ACTIVE");
+    guarded.wait_for_state("mallory", "ACTIVE");
     guarded.assert_untouched(96);
 }
 
@@ -132,26 +133,26 @@ async fn acknowledged_imports_survive_sigkill() {
 #[test]
 fn converges_after_sigkill_of_peer() {
     let (ours, theirs) = (names("ours"), names("theirs"));
-    let guarded = Guarded::start_with("kill-peer", |alpha| register(alpha, &ours));
+    let guarded = GuardedCluster::start_with("kill-peer", |alpha| register(alpha, &ours));
     let mut gamma = gamma(&guarded, &consul());
     register(&gamma, &theirs);
     guarded.export(&["gamma"], &ours);
     gamma.export(&theirs);
     guarded.establish("gamma", &gamma.token()).unwrap();
-    let came = under_way(&gamma, &guarded.alpha, "gamma", &theirs);
+    let partial_import = catch_sync_in_progress(&gamma, &guarded.alpha, "gamma", &theirs);
     gamma = gamma.kill_and_restart();
     // An imported service that is unexported while the stream is down must be removed as well.
     let (gone, kept): (Vec<String>, Vec<String>) =
-        theirs.into_iter().partition(|name| Some(name) == came.first());
+        theirs.into_iter().partition(|name| Some(name) == partial_import.first());
     gamma.export(&kept);
-    see_the_same(&guarded.alpha, &gamma, "alpha", &ours);
-    see_the_same(&gamma, &guarded.alpha, "gamma", &kept);
+    wait_for_convergence(&guarded.alpha, &gamma, "alpha", &ours);
+    wait_for_convergence(&gamma, &guarded.alpha, "gamma", &kept);
     let left = || {
         let left = imported(&guarded.alpha, "gamma");
         gone.iter().find(|name| left.contains(*name)).map_or(Ok(()), Err)
     };
-    poll::until(PATIENCE, left).unwrap_or_else(|name| panic!("{name} is still there"));
-    guarded.see_trouble("gamma", "ACTIVE", "");
+    poll::until(WAIT_TIMEOUT, left).unwrap_or_else(|name| panic!("{name} is still there"));
+    guarded.wait_for_trouble("gamma", "ACTIVE", "");
     guarded.assert_untouched(192);
 }
 
@@ -159,16 +160,16 @@ fn converges_after_sigkill_of_peer() {
 #[test]
 fn converges_after_sigkill_of_local_server() {
     let (ours, theirs) = (names("ours"), names("theirs"));
-    let guarded = Guarded::start_with("kill-here", |alpha| register(alpha, &ours));
+    let guarded = GuardedCluster::start_with("kill-here", |alpha| register(alpha, &ours));
     let gamma = gamma(&guarded, &consul());
     register(&gamma, &theirs);
     guarded.export(&["gamma"], &ours);
     gamma.export(&theirs);
     establish(&gamma, "alpha", &guarded.token("gamma").encode()).unwrap();
-    under_way(&gamma, &guarded.alpha, "gamma", &theirs);
+    catch_sync_in_progress(&gamma, &guarded.alpha, "gamma", &theirs);
     let guarded = guarded.kill_and_restart();
-    see_the_same(&gamma, &guarded.alpha, "gamma", &theirs);
-    see_the_same(&guarded.alpha, &gamma, "alpha", &ours);
-    guarded.see_trouble("gamma", "ACTIVE", "");
+    wait_for_convergence(&gamma, &guarded.alpha, "gamma", &theirs);
+    wait_for_convergence(&guarded.alpha, &gamma, "alpha", &ours);
+    guarded.wait_for_trouble("gamma", "ACTIVE", "");
     guarded.assert_untouched(192);
 }

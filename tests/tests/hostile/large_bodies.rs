@@ -7,12 +7,12 @@ use std::thread;
 
 use serde_json::{Value, json};
 
-use crate::sockets::{connect, exchange, flood, rest};
-use crate::subject::{Subject, is_answered};
+use crate::sockets::{connect, exchange, flood, read_until_closed};
+use crate::subject::{Subject, probe};
 
 const MIB: usize = 1 << 20;
 /// Maximum number of bytes sent when simulating an endless body.
-const ENDLESS: u64 = 1 << 30;
+const FLOOD_BYTES: u64 = 1 << 30;
 /// Returns a 512 KiB chunk in chunked transfer encoding.
 fn chunk() -> Vec<u8> {
     [&b"80000\r\n"[..], &vec![b'x'; 0x8_0000], b"\r\n"].concat()
@@ -24,11 +24,11 @@ fn head(method: &str, path: &str) -> String {
 
 #[test]
 fn rejects_oversized_body_with_limit_in_error() {
-    let subject = Subject::with("body", "limits { kv_max_value_size = 100000 }");
+    let subject = Subject::start_with_config("body", "limits { kv_max_value_size = 100000 }");
     let put = |size: usize| subject.agent.request("PUT", "/v1/kv/ours/1", &"x".repeat(size));
-    let said = subject.refused(413, "PUT", "/v1/kv/ours/1", &"x".repeat(100_001));
+    let message = subject.expect_rejection(413, "PUT", "/v1/kv/ours/1", &"x".repeat(100_001));
     assert_eq!(
-        said,
+        message,
         "Request body(100001 bytes) too large, max size: 100000 bytes. See https://developer.hashicorp.com/docs/agent/config/config-files#kv_max_value_size."
     );
     subject.assert_untouched();
@@ -43,23 +43,24 @@ fn rejects_oversized_body_with_limit_in_error() {
         ("POST", "/v1/peering/establish"),
         ("PUT", "/v1/partition"),
     ] {
-        let said = subject.refused(413, method, path, &large);
-        let words =
+        let message = subject.expect_rejection(413, method, path, &large);
+        let expected =
             format!("Request body({} bytes) too large, max size: 1048576 bytes.", large.len());
-        assert_eq!(said, words, "{method} {path}");
+        assert_eq!(message, expected, "{method} {path}");
     }
-    let services = subject.agent.ask("GET", "/v1/agent/services", "").unwrap();
+    let services = subject.agent.request_json("GET", "/v1/agent/services", "").unwrap();
     assert_eq!(services.as_object().map(serde_json::Map::len), Some(1));
 }
 
 /// The setting can raise the limit up to the maximum size of a Raft entry.
 #[test]
 fn kv_max_value_size_raises_the_limit() {
-    let subject = Subject::with("entry-size", "limits { kv_max_value_size = 100000000 }");
+    let subject =
+        Subject::start_with_config("entry-size", "limits { kv_max_value_size = 100000000 }");
     let head = "PUT /v1/kv/ours/1 HTTP/1.1\r\nHost: x\r\nContent-Length: 33554433\r\n\r\n";
-    let said = exchange(subject.agent.plan.http, head.as_bytes());
-    assert!(said.starts_with("HTTP/1.1 413 "), "{said}");
-    assert!(said.contains("(33554433 bytes) too large, max size: 33554432 bytes."), "{said}");
+    let message = exchange(subject.agent.plan.http, head.as_bytes());
+    assert!(message.starts_with("HTTP/1.1 413 "), "{message}");
+    assert!(message.contains("(33554433 bytes) too large, max size: 33554432 bytes."), "{message}");
     subject.assert_untouched();
     let large = "x".repeat(9 * MIB);
     assert_eq!(subject.agent.request("PUT", "/v1/kv/large", &large).unwrap().status, 200);
@@ -84,16 +85,16 @@ fn does_not_buffer_endless_body() {
         thread::spawn(move || {
             let mut stream = connect(port);
             stream.write_all(head(method, path).as_bytes()).unwrap();
-            (method, path, flood(&mut stream, &chunk(), ENDLESS))
+            (method, path, flood(&mut stream, &chunk(), FLOOD_BYTES))
         })
     })
     .collect();
     while !floods.iter().all(|flood| flood.is_finished()) {
-        is_answered(port).unwrap();
+        probe(port).unwrap();
     }
     for flood in floods {
         let (method, path, (sent, _)) = flood.join().unwrap();
-        assert!(sent < ENDLESS / 8, "{method} {path}: the server accepted {sent} bytes");
+        assert!(sent < FLOOD_BYTES / 8, "{method} {path}: the server accepted {sent} bytes");
     }
     subject.assert_untouched();
     subject.assert_memory(24);
@@ -109,10 +110,11 @@ fn rejects_oversized_content_length_immediately() {
             let mut stream = connect(port);
             let head = format!("PUT {path} HTTP/1.1\r\nHost: x\r\nContent-Length: {size}\r\n\r\n");
             stream.write_all(head.as_bytes()).unwrap();
-            let answer = rest(&mut stream);
-            assert!(answer.starts_with("HTTP/1.1 413 "), "{size}: {answer}");
-            let words = format!("Request body({size} bytes) too large, max size: {limit} bytes.");
-            assert!(answer.contains(&words), "{answer}");
+            let response = read_until_closed(&mut stream);
+            assert!(response.starts_with("HTTP/1.1 413 "), "{size}: {response}");
+            let expected =
+                format!("Request body({size} bytes) too large, max size: {limit} bytes.");
+            assert!(response.contains(&expected), "{response}");
         }
     }
     subject.assert_untouched();
@@ -137,26 +139,26 @@ fn rejects_malformed_chunked_encoding() {
         b"3\r\nabcdef\r\n0\r\n\r\n",
     ] {
         let (mut stream, _) = put(body);
-        let answer = rest(&mut stream);
+        let response = read_until_closed(&mut stream);
         assert!(
-            answer.starts_with("HTTP/1.1 400 "),
-            "{:?}: {answer}",
+            response.starts_with("HTTP/1.1 400 "),
+            "{:?}: {response}",
             String::from_utf8_lossy(body)
         );
-        assert!(answer.contains("did not arrive whole"), "{answer}");
+        assert!(response.contains("did not arrive whole"), "{response}");
     }
     // An endless chunk extension, and an endless trailer.
-    for begin in [&b"3;"[..], b"0\r\nX-Odd: "] {
-        let (mut stream, _) = put(begin);
-        let (sent, _) = flood(&mut stream, &[b'x'; 65_536], ENDLESS);
-        assert!(sent < ENDLESS / 8, "the server accepted {sent} bytes");
+    for prefix in [&b"3;"[..], b"0\r\nX-Odd: "] {
+        let (mut stream, _) = put(prefix);
+        let (sent, _) = flood(&mut stream, &[b'x'; 65_536], FLOOD_BYTES);
+        assert!(sent < FLOOD_BYTES / 8, "the server accepted {sent} bytes");
     }
     // A truncated body must not be applied.
     let (mut stream, sent) = put(b"4\r\nthe");
     sent.unwrap();
     stream.shutdown(std::net::Shutdown::Write).unwrap();
-    rest(&mut stream);
-    assert_eq!(subject.agent.ask("GET", "/v1/kv/ours/1?raw", ""), Ok(Value::from("ours")));
+    read_until_closed(&mut stream);
+    assert_eq!(subject.agent.request_json("GET", "/v1/kv/ours/1?raw", ""), Ok(Value::from("ours")));
     subject.assert_untouched();
     subject.assert_memory(16);
 }

@@ -30,9 +30,9 @@ mod payload;
 mod pulse;
 mod session;
 
+mod admission;
 mod certificates;
 mod claims;
-mod door;
 mod kill_sync;
 mod misled;
 mod slow_peer;
@@ -42,14 +42,14 @@ mod tokens;
 use std::path::PathBuf;
 
 use product_tests::binary::{self, Build};
-use product_tests::tell;
+use product_tests::print_notice;
 
 /// Returns the path of the binary under test, built with default features.
 fn consul() -> PathBuf {
-    binary::path(Build::Plain).unwrap_or_else(|why| panic!("{why}"))
+    binary::path(Build::Plain).unwrap_or_else(|error| panic!("{error}"))
 }
 
 /// Reports that a check was skipped because this machine does not support it.
-fn skipped(what: &str) {
-    tell(&format!("skipped: {what}"));
+fn skipped(description: &str) {
+    print_notice(&format!("skipped: {description}"));
 }

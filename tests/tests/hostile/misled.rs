@@ -7,19 +7,19 @@ use wire::peerstream::replication_message::Payload;
 use wire::type_url::{EXPORTED_SERVICE, SERVER_ADDRESSES, TRUST_BUNDLE};
 
 use crate::fake_acceptor::{Acceptor, token_for};
-use crate::guarded::Guarded;
+use crate::guarded::GuardedCluster;
 use crate::session::assert_status;
 use crate::skipped;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn deleting_peering_while_stream_opens_sends_terminated() {
-    let guarded = Guarded::start("goodbye");
+    let guarded = GuardedCluster::start("goodbye");
     let mut acceptor = guarded.gamma().await;
-    let opening = acceptor.opening().await;
+    let pending = acceptor.next_stream().await;
     guarded.delete("gamma");
     // That stream is abandoned, and a new one delivers the termination.
-    drop(opening);
-    let mut session = acceptor.opening().await.accept();
+    drop(pending);
+    let mut session = acceptor.next_stream().await.accept();
     loop {
         let payload =
             session.next().await.expect("the stream should deliver Terminated before closing");
@@ -32,26 +32,26 @@ async fn deleting_peering_while_stream_opens_sends_terminated() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn reports_rejected_stream_and_redials() {
-    let guarded = Guarded::start("refused");
+    let guarded = GuardedCluster::start("refused");
     let mut acceptor = guarded.gamma().await;
-    let words = "invalid peering stream secret";
-    acceptor.opening().await.refuse(Status::permission_denied(words));
+    let text = "invalid peering stream secret";
+    acceptor.next_stream().await.reject(Status::permission_denied(text));
     // No stream has opened yet, so the stored state is reported.
-    guarded.see_trouble("gamma", "ESTABLISHING", words);
-    let session = acceptor.opening().await.accept();
+    guarded.wait_for_trouble("gamma", "ESTABLISHING", text);
+    let session = acceptor.next_stream().await.accept();
     session.subscribe(EXPORTED_SERVICE).await;
-    guarded.see_trouble("gamma", "ACTIVE", "");
+    guarded.wait_for_trouble("gamma", "ACTIVE", "");
     guarded.assert_untouched(64);
 }
 
 /// A long rejection with control characters is reported as one short, printable line.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn truncates_and_sanitizes_rejection_message() {
-    let guarded = Guarded::start("long-words");
+    let guarded = GuardedCluster::start("long-words");
     let mut acceptor = guarded.gamma().await;
-    let words = format!("no\r\nX-Forged: yes\u{1b}[2J {}", "x".repeat(6_000));
-    acceptor.opening().await.refuse(Status::permission_denied(words));
-    guarded.see_trouble("gamma", "ESTABLISHING", "no  X-Forged: yes [2J x");
+    let text = format!("no\r\nX-Forged: yes\u{1b}[2J {}", "x".repeat(6_000));
+    acceptor.next_stream().await.reject(Status::permission_denied(text));
+    guarded.wait_for_trouble("gamma", "ESTABLISHING", "no  X-Forged: yes [2J x");
     let read = guarded.alpha.agent.request("GET", "/v1/peering/gamma", "").unwrap();
     assert_eq!(read.header("X-Forged"), None);
     let trouble = read.header("X-Consul-Peer-Trouble").unwrap();
@@ -62,9 +62,9 @@ async fn truncates_and_sanitizes_rejection_message() {
 /// Invalid roots and addresses are rejected, since they would break the next dial. peering/T-34
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rejects_invalid_roots_and_server_addresses() {
-    let guarded = Guarded::start("nowhere");
+    let guarded = GuardedCluster::start("nowhere");
     let mut acceptor = guarded.gamma().await;
-    let mut session = acceptor.opening().await.accept();
+    let mut session = acceptor.next_stream().await.accept();
     let bundle = |pems: &[&str]| PeeringTrustBundle {
         trust_domain: "gamma.consul".into(),
         root_pe_ms: pems.iter().map(|&pem| pem.to_owned()).collect(),
@@ -72,25 +72,25 @@ async fn rejects_invalid_roots_and_server_addresses() {
     };
     for (nonce, pems) in [("1", &[][..]), ("2", &["no certificate"][..])] {
         session.upsert(TRUST_BUNDLE, nonce, "roots", &bundle(pems)).await;
-        assert!(session.answer(nonce).await.is_some(), "{pems:?}");
+        assert!(session.wait_for_ack(nonce).await.is_some(), "{pems:?}");
     }
     for (nonce, addresses) in [("3", vec![]), ("4", vec![String::new()])] {
         let addresses = PeeringServerAddresses { addresses };
         session.upsert(SERVER_ADDRESSES, nonce, "server-addrs", &addresses).await;
-        assert!(session.answer(nonce).await.is_some(), "{addresses:?}");
+        assert!(session.wait_for_ack(nonce).await.is_some(), "{addresses:?}");
     }
-    guarded.see_trouble("gamma", "ACTIVE", "Addresses must contain");
+    guarded.wait_for_trouble("gamma", "ACTIVE", "Addresses must contain");
     session.upsert(EXPORTED_SERVICE, "", "web", &bundle(&[])).await;
-    let again = session.answer("").await.unwrap();
-    assert!(again.message.contains("without a nonce"), "{again:?}");
+    let rejection = session.wait_for_ack("").await.unwrap();
+    assert!(rejection.message.contains("without a nonce"), "{rejection:?}");
     session.subscribe("no-such-type").await;
     // The dialer cancels the stream, so its error text is not sent to the peer.
-    let status = session.end().await;
+    let status = session.wait_for_close().await;
     assert_status(&status, status.code(), "");
     assert_ne!(status.code(), Code::PermissionDenied);
-    guarded.see_trouble("gamma", "FAILING", "unknown resource URL");
+    guarded.wait_for_trouble("gamma", "FAILING", "unknown resource URL");
     // The peer is redialed at its previous address.
-    acceptor.opening().await.accept();
+    acceptor.next_stream().await.accept();
     guarded.assert_untouched(64);
 }
 
@@ -98,48 +98,49 @@ async fn rejects_invalid_roots_and_server_addresses() {
 /// address is tried. peering/T-6
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dials_next_address_after_follower_rejects() {
-    let guarded = Guarded::start("follower");
+    let guarded = GuardedCluster::start("follower");
     let (mut follower, mut leader) = (Acceptor::start(None).await, Acceptor::start(None).await);
     let addresses = [follower.address.to_string(), leader.address.to_string()];
     guarded.establish("gamma", &token_for(&addresses, Vec::new(), "")).unwrap();
-    let words = "cannot establish a peering stream on a follower node";
-    follower.opening().await.refuse(Status::failed_precondition(words));
-    let session = leader.opening().await.accept();
+    let text = "cannot establish a peering stream on a follower node";
+    follower.next_stream().await.reject(Status::failed_precondition(text));
+    let session = leader.next_stream().await.accept();
     session.subscribe(EXPORTED_SERVICE).await;
-    guarded.see_state("gamma", "ACTIVE");
+    guarded.wait_for_state("gamma", "ACTIVE");
     guarded.assert_untouched(64);
 }
 
 /// peering/I-8
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dials_server_addresses_received_from_peer() {
-    let guarded = Guarded::start("moved");
-    let (mut here, mut there) = (Acceptor::start(None).await, Acceptor::start(None).await);
-    guarded.establish("gamma", &here.token(Vec::new(), "")).unwrap();
-    let mut session = here.opening().await.accept();
-    let moved = PeeringServerAddresses { addresses: vec![there.address.to_string()] };
+    let guarded = GuardedCluster::start("moved");
+    let (mut old_acceptor, mut new_acceptor) =
+        (Acceptor::start(None).await, Acceptor::start(None).await);
+    guarded.establish("gamma", &old_acceptor.token(Vec::new(), "")).unwrap();
+    let mut session = old_acceptor.next_stream().await.accept();
+    let moved = PeeringServerAddresses { addresses: vec![new_acceptor.address.to_string()] };
     session.upsert(SERVER_ADDRESSES, "1", "server-addrs", &moved).await;
-    assert_eq!(session.answer("1").await, None);
-    drop((session, here));
-    there.opening().await.accept();
+    assert_eq!(session.wait_for_ack("1").await, None);
+    drop((session, old_acceptor));
+    new_acceptor.next_stream().await.accept();
     guarded.assert_untouched(64);
 }
 
 /// Consul writes IPv6 addresses without brackets. peering/T-17 peering/I-35
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dials_ipv6_with_and_without_brackets() {
-    if let Err(why) = std::net::TcpListener::bind("[::1]:0") {
-        skipped(&format!("IPv6 is unavailable: {why}"));
+    if let Err(error) = std::net::TcpListener::bind("[::1]:0") {
+        skipped(&format!("IPv6 is unavailable: {error}"));
         return;
     }
-    let guarded = Guarded::start("ipv6");
+    let guarded = GuardedCluster::start("ipv6");
     let mut acceptor = Acceptor::start_at("[::1]:0", None).await;
     let port = acceptor.address.port();
     for (name, address) in [("gamma", format!("::1:{port}")), ("delta", format!("[::1]:{port}"))] {
         guarded.establish(name, &token_for(&[address], Vec::new(), "")).unwrap();
-        let session = acceptor.opening().await.accept();
+        let session = acceptor.next_stream().await.accept();
         session.subscribe(EXPORTED_SERVICE).await;
-        guarded.see_state(name, "ACTIVE");
+        guarded.wait_for_state(name, "ACTIVE");
     }
     guarded.assert_untouched(64);
 }

@@ -4,14 +4,14 @@ use wire::peerstream::ExportedService;
 use wire::service::{CheckServiceNode, Node, NodeService};
 
 /// An address that no local node uses.
-pub(crate) const FOREIGN: &str = "203.0.113.66";
+pub(crate) const FOREIGN_ADDRESS: &str = "203.0.113.66";
 
-/// Returns an instance at [`FOREIGN`] that falsely claims to belong to the peer `beta`.
+/// Returns an instance at [`FOREIGN_ADDRESS`] that falsely claims to belong to the peer `beta`.
 pub(crate) fn instance(node: &str, service: &str, id: &str) -> CheckServiceNode {
     CheckServiceNode {
         node: Some(Node {
             node: node.into(),
-            address: FOREIGN.into(),
+            address: FOREIGN_ADDRESS.into(),
             peer_name: "beta".into(),
             partition: "default".into(),
             ..Node::default()
@@ -32,6 +32,6 @@ pub(crate) fn payload(nodes: Vec<CheckServiceNode>) -> ExportedService {
 }
 
 /// Returns an exported service with one instance.
-pub(crate) fn single(service: &str) -> ExportedService {
+pub(crate) fn single_instance(service: &str) -> ExportedService {
     payload(vec![instance("n", service, service)])
 }

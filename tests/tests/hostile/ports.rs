@@ -2,28 +2,28 @@
 
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 
-use product_tests::agent::{Agent, Plan};
+use product_tests::agent::{Agent, AgentSpec};
 use product_tests::ports;
 use product_tests::scratch::Scratch;
 
-use crate::starts::refused;
+use crate::starts::startup_error;
 use crate::subject::{Subject, dump};
 use crate::{consul, tls_files};
 
 /// An agent spec with every listener enabled.
-struct All {
-    plan: Plan,
+struct AllListeners {
+    plan: AgentSpec,
     https: u16,
     dns: u16,
     grpc: u16,
 }
 
-impl All {
+impl AllListeners {
     fn new(scratch: &Scratch) -> Self {
         tls_files::write(scratch);
-        let mut plan = Plan::new(&consul(), "subject", "dc1");
-        let (https, dns, grpc) = (ports::one(), ports::one(), ports::one());
-        plan.more = format!(
+        let mut plan = AgentSpec::new(&consul(), "subject", "dc1");
+        let (https, dns, grpc) = (ports::free_port(), ports::free_port(), ports::free_port());
+        plan.extra_hcl = format!(
             "ports {{ https = {https} dns = {dns} grpc = {grpc} }}
              tls {{ https {{ cert_file = \"server.pem\" key_file = \"server-key.pem\" }} }}"
         );
@@ -34,39 +34,39 @@ impl All {
 #[test]
 fn names_port_in_use_and_creates_no_data_dir() {
     let scratch = Scratch::new("hostile-ports").unwrap();
-    let all = All::new(&scratch);
-    let config = all.plan.config(&scratch.path("subject-data"));
+    let listeners = AllListeners::new(&scratch);
+    let config = listeners.plan.config(&scratch.path("subject-data"));
     let tcp = |port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).unwrap();
-    let said_of = |name: &str, port: u16, setting: &str| {
-        let said = refused(&scratch, "ports.hcl", &config);
-        let begin = format!("Error starting agent: failed to listen for {name}");
-        assert!(said.starts_with(&begin), "{said}");
-        for words in
+    let assert_port_conflict = |name: &str, port: u16, setting: &str| {
+        let message = startup_error(&scratch, "ports.hcl", &config);
+        let prefix = format!("Error starting agent: failed to listen for {name}");
+        assert!(message.starts_with(&prefix), "{message}");
+        for expected in
             [&format!("127.0.0.1:{port}"), "ddress already in use", "choose another", setting]
         {
-            assert!(said.contains(words), "{words} is missing: {said}");
+            assert!(message.contains(expected), "{expected} is missing: {message}");
         }
         assert!(
             !scratch.path("subject-data").exists(),
             "{name}: a failed start must not create the data directory"
         );
-        said
+        message
     };
     for (name, port, setting) in [
-        ("HTTP on ", all.plan.http, "ports.http"),
-        ("HTTPS on ", all.https, "ports.https"),
-        ("DNS: TCP ", all.dns, "ports.dns"),
-        ("gRPC on ", all.grpc, "ports.grpc"),
-        ("gRPC-TLS on ", all.plan.grpc_tls, "ports.grpc_tls"),
+        ("HTTP on ", listeners.plan.http, "ports.http"),
+        ("HTTPS on ", listeners.https, "ports.https"),
+        ("DNS: TCP ", listeners.dns, "ports.dns"),
+        ("gRPC on ", listeners.grpc, "ports.grpc"),
+        ("gRPC-TLS on ", listeners.plan.grpc_tls, "ports.grpc_tls"),
     ] {
         let _holder = tcp(port);
-        said_of(name, port, setting);
+        assert_port_conflict(name, port, setting);
     }
-    let _holder = UdpSocket::bind((Ipv4Addr::LOCALHOST, all.dns)).unwrap();
-    said_of("DNS: UDP ", all.dns, "ports.dns");
+    let _holder = UdpSocket::bind((Ipv4Addr::LOCALHOST, listeners.dns)).unwrap();
+    assert_port_conflict("DNS: UDP ", listeners.dns, "ports.dns");
     drop(_holder);
     // The failed agents released their ports, so this start succeeds.
-    Agent::start(&scratch, all.plan).unwrap_or_else(|why| panic!("{why}"));
+    Agent::start(&scratch, listeners.plan).unwrap_or_else(|error| panic!("{error}"));
 }
 
 #[test]
@@ -79,10 +79,10 @@ fn port_conflict_leaves_data_dir_unchanged() {
     let files = crate::data_dir::contents(&data);
     {
         let _holder = TcpListener::bind((Ipv4Addr::LOCALHOST, plan.grpc_tls)).unwrap();
-        refused(&scratch, "again.hcl", &plan.config(&data));
+        startup_error(&scratch, "again.hcl", &plan.config(&data));
     }
     assert_eq!(crate::data_dir::contents(&data), files, "the data directory must be unchanged");
-    let agent = Agent::start(&scratch, plan).unwrap_or_else(|why| panic!("{why}"));
+    let agent = Agent::start(&scratch, plan).unwrap_or_else(|error| panic!("{error}"));
     assert_eq!(dump(&agent)["/v1/kv/?recurse"], before["/v1/kv/?recurse"]);
 }
 
@@ -90,11 +90,11 @@ fn port_conflict_leaves_data_dir_unchanged() {
 #[test]
 fn does_not_bind_server_or_gossip_ports() {
     let scratch = Scratch::new("hostile-server-ports").unwrap();
-    let plan = Plan::new(&consul(), "subject", "dc1");
+    let plan = AgentSpec::new(&consul(), "subject", "dc1");
     let holders = [plan.server, plan.serf_lan]
         .map(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).unwrap());
-    let agent = Agent::start(&scratch, plan).unwrap_or_else(|why| panic!("{why}"));
-    assert_eq!(agent.ask("PUT", "/v1/kv/x", "y"), Ok(true.into()));
+    let agent = Agent::start(&scratch, plan).unwrap_or_else(|error| panic!("{error}"));
+    assert_eq!(agent.request_json("PUT", "/v1/kv/x", "y"), Ok(true.into()));
     for holder in holders {
         holder.set_nonblocking(true).unwrap();
         assert!(holder.accept().is_err(), "the agent must not connect to this port");

@@ -7,7 +7,7 @@ use std::thread::JoinHandle;
 
 use product_tests::http;
 use product_tests::peers::Cluster;
-use product_tests::poll::{self, PATIENCE};
+use product_tests::poll::{self, WAIT_TIMEOUT};
 
 /// Service whose check is toggled.
 pub(crate) const SERVICE: &str = "pulse";
@@ -15,76 +15,76 @@ pub(crate) const SERVICE: &str = "pulse";
 /// A thread that repeatedly toggles a check on the exporter, writes a key on the importer and waits
 /// for the check to replicate.
 #[derive(Debug)]
-pub(crate) struct Pulse {
+pub(crate) struct Canary {
     stop: Arc<AtomicBool>,
-    beats: Arc<AtomicUsize>,
+    rounds: Arc<AtomicUsize>,
     /// Keys whose write was acknowledged.
     keys: Arc<Mutex<Vec<String>>>,
     thread: JoinHandle<Result<(), String>>,
 }
 
-impl Pulse {
+impl Canary {
     /// Starts the thread. `keys` carries over the keys acknowledged before a restart.
     pub(crate) fn start(exporter: &Cluster, importer: &Cluster, keys: Vec<String>) -> Self {
         let first = keys.len();
-        let pulse = Ends {
+        let endpoints = Endpoints {
             exporter: exporter.agent.plan.http,
             importer: importer.agent.plan.http,
             peer: importer.peer,
             keys: Arc::new(Mutex::new(keys)),
         };
-        let (stop, beats) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));
-        let (stopped, counted) = (Arc::clone(&stop), Arc::clone(&beats));
-        let keys = Arc::clone(&pulse.keys);
+        let (stop, rounds) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));
+        let (stopped, counted) = (Arc::clone(&stop), Arc::clone(&rounds));
+        let keys = Arc::clone(&endpoints.keys);
         let thread = std::thread::spawn(move || {
             for number in first.. {
                 if stopped.load(Ordering::Relaxed) {
                     break;
                 }
-                pulse.beat(number).map_err(|why| format!("round {number}: {why}"))?;
+                endpoints.run_round(number).map_err(|error| format!("round {number}: {error}"))?;
                 counted.fetch_add(1, Ordering::Relaxed);
             }
             Ok(())
         });
-        Self { stop, beats, keys, thread }
+        Self { stop, rounds, keys, thread }
     }
 
     /// Waits for one more complete round, stops the thread and returns the acknowledged keys.
     pub(crate) fn finish(self) -> Vec<String> {
-        let seen = self.beats.load(Ordering::Relaxed);
+        let seen = self.rounds.load(Ordering::Relaxed);
         // Wait for two, since the current round may have started earlier.
-        let more = poll::until(PATIENCE, || {
-            let is_enough = self.beats.load(Ordering::Relaxed) >= seen + 2;
-            let waits = !is_enough && !self.thread.is_finished();
-            if waits { Err("the healthy peering has stalled") } else { Ok(()) }
+        let progress = poll::until(WAIT_TIMEOUT, || {
+            let is_enough = self.rounds.load(Ordering::Relaxed) >= seen + 2;
+            let keep_waiting = !is_enough && !self.thread.is_finished();
+            if keep_waiting { Err("the healthy peering has stalled") } else { Ok(()) }
         });
-        let (ended, keys) = self.end();
-        assert_eq!((ended, more), (Ok(()), Ok(())), "the healthy peering was disrupted");
+        let (result, keys) = self.stop_and_join();
+        assert_eq!((result, progress), (Ok(()), Ok(())), "the healthy peering was disrupted");
         keys
     }
 
     /// Stops after a server was killed, ignoring errors, and returns the acknowledged keys.
-    pub(crate) fn cut(self) -> Vec<String> {
-        self.end().1
+    pub(crate) fn abort(self) -> Vec<String> {
+        self.stop_and_join().1
     }
 
-    fn end(self) -> (Result<(), String>, Vec<String>) {
+    fn stop_and_join(self) -> (Result<(), String>, Vec<String>) {
         self.stop.store(true, Ordering::Relaxed);
-        let ended = self.thread.join().expect("the canary thread panicked");
+        let result = self.thread.join().expect("the canary thread panicked");
         let keys = std::mem::take(&mut *self.keys.lock().unwrap_or_else(PoisonError::into_inner));
-        (ended, keys)
+        (result, keys)
     }
 }
 
-struct Ends {
+struct Endpoints {
     exporter: u16,
     importer: u16,
     peer: &'static str,
     keys: Arc<Mutex<Vec<String>>>,
 }
 
-impl Ends {
-    fn beat(&self, number: usize) -> Result<(), String> {
+impl Endpoints {
+    fn run_round(&self, number: usize) -> Result<(), String> {
         let (verb, status) =
             if number.is_multiple_of(2) { ("fail", "critical") } else { ("pass", "passing") };
         let change = format!("/v1/agent/check/{verb}/service:{SERVICE}-1");
@@ -93,9 +93,9 @@ impl Ends {
         put(self.importer, &format!("/v1/kv/{key}"), status)?;
         self.keys.lock().unwrap_or_else(PoisonError::into_inner).push(key);
         let path = format!("/v1/health/service/{SERVICE}?peer={}", self.peer);
-        poll::until(PATIENCE, || {
-            let answer = http::request(self.importer, "GET", &path, "")?;
-            let found = &answer.json()[0]["Checks"][0]["Status"];
+        poll::until(WAIT_TIMEOUT, || {
+            let response = http::request(self.importer, "GET", &path, "")?;
+            let found = &response.json()[0]["Checks"][0]["Status"];
             if found == status {
                 Ok(())
             } else {
@@ -106,10 +106,10 @@ impl Ends {
 }
 
 fn put(port: u16, path: &str, body: &str) -> Result<(), String> {
-    let answer = http::request(port, "PUT", path, body)?;
-    if answer.status == 200 {
+    let response = http::request(port, "PUT", path, body)?;
+    if response.status == 200 {
         Ok(())
     } else {
-        Err(format!("{path}: {} {}", answer.status, answer.body))
+        Err(format!("{path}: {} {}", response.status, response.body))
     }
 }

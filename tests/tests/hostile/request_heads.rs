@@ -4,10 +4,10 @@ use std::io::Write;
 use std::thread;
 
 use crate::sockets::{connect, exchange, flood};
-use crate::subject::{Subject, is_answered};
+use crate::subject::{Subject, probe};
 
 /// Maximum number of bytes to send, far above the head size limit.
-const ENDLESS: u64 = 256 << 20;
+const FLOOD_BYTES: u64 = 256 << 20;
 
 #[test]
 fn rejects_endless_request_head() {
@@ -23,22 +23,28 @@ fn rejects_endless_request_head() {
         ("empty lines", "", "\r\n\r\n\r\n\r\n"),
     ]
     .into_iter()
-    .map(|(what, begin, piece)| {
+    .map(|(description, prefix, piece)| {
         thread::spawn(move || {
             let mut stream = connect(port);
-            stream.write_all(begin.as_bytes()).unwrap();
-            (what, flood(&mut stream, piece.repeat(8_192).as_bytes(), ENDLESS))
+            stream.write_all(prefix.as_bytes()).unwrap();
+            (description, flood(&mut stream, piece.repeat(8_192).as_bytes(), FLOOD_BYTES))
         })
     })
     .collect();
     while !floods.iter().all(|flood| flood.is_finished()) {
-        is_answered(port).unwrap();
+        probe(port).unwrap();
     }
     for flood in floods {
-        let (what, (sent, answer)) = flood.join().unwrap();
-        assert!(sent < ENDLESS / 8, "{what}, repeated endlessly: the server accepted {sent} bytes");
+        let (description, (sent, response)) = flood.join().unwrap();
+        assert!(
+            sent < FLOOD_BYTES / 8,
+            "{description}, repeated endlessly: the server accepted {sent} bytes"
+        );
         // A client that keeps sending may only see the connection close.
-        assert!(answer.is_empty() || answer.starts_with("HTTP/1.1 4"), "{what}: {answer}");
+        assert!(
+            response.is_empty() || response.starts_with("HTTP/1.1 4"),
+            "{description}: {response}"
+        );
     }
     subject.assert_untouched();
     subject.assert_memory(24);
@@ -55,12 +61,18 @@ fn rejects_oversized_head_with_431() {
         format!("GET /v1/status/leader HTTP/1.1\r\nHost: x\r\nX-Odd: {large}\r\n\r\n"),
         format!("GET /v1/status/leader HTTP/1.1\r\nHost: x\r\n{many}\r\n"),
     ] {
-        let answer = exchange(port, head.as_bytes());
-        assert!(answer.starts_with("HTTP/1.1 431 Request Header Fields Too Large\r\n"), "{answer}");
+        let response = exchange(port, head.as_bytes());
+        assert!(
+            response.starts_with("HTTP/1.1 431 Request Header Fields Too Large\r\n"),
+            "{response}"
+        );
     }
-    let answer =
+    let response =
         exchange(port, format!("GET /v1/kv/{large} HTTP/1.1\r\nHost: x\r\n\r\n").as_bytes());
-    assert!(answer.starts_with("HTTP/1.1 414 ") || answer.starts_with("HTTP/1.1 431 "), "{answer}");
+    assert!(
+        response.starts_with("HTTP/1.1 414 ") || response.starts_with("HTTP/1.1 431 "),
+        "{response}"
+    );
     // A long target within the limit is served, since filters can be long.
     let long = format!("/v1/kv/{}", "x".repeat(60_000));
     assert_eq!(subject.agent.request("GET", &long, "").unwrap().status, 404);
@@ -82,9 +94,9 @@ fn rejects_malformed_request_with_400() {
         b"PUT /v1/kv/ours/1 HTTP/1.1\r\nHost: x\r\nContent-Length: -1\r\n\r\nx",
         b"PUT /v1/kv/ours/1 HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: odd\r\n\r\nx",
     ] {
-        let answer = exchange(port, bytes);
-        let shown = String::from_utf8_lossy(bytes);
-        assert!(answer.starts_with("HTTP/1.1 400 "), "{shown:?}: {answer}");
+        let response = exchange(port, bytes);
+        let request = String::from_utf8_lossy(bytes);
+        assert!(response.starts_with("HTTP/1.1 400 "), "{request:?}: {response}");
     }
     // The HTTP/2 preface. HTTP/2 is only supported over TLS.
     assert_eq!(exchange(port, b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"), "");
@@ -99,14 +111,14 @@ fn closes_connection_after_conflicting_length_headers() {
     let port = subject.agent.plan.http;
     // Sends a request with these length headers, pipelines a second one after the shorter length,
     // and counts the responses.
-    let seen = |lengths: &str, method: &str| {
+    let count_responses = |lengths: &str, method: &str| {
         let first = format!("PUT /v1/kv/others HTTP/1.1\r\nHost: x\r\n{lengths}\r\n\r\n0\r\n\r\n");
         let second =
             format!("{method} /v1/kv/ours/2 HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
         exchange(port, format!("{first}{second}").as_bytes()).matches("HTTP/1.1 ").count()
     };
     assert_eq!(
-        seen("Transfer-Encoding: chunked", "GET"),
+        count_responses("Transfer-Encoding: chunked", "GET"),
         2,
         "unambiguous pipelined requests are both served"
     );
@@ -115,7 +127,7 @@ fn closes_connection_after_conflicting_length_headers() {
         "Transfer-Encoding: chunked\r\nContent-Length: 6",
     ] {
         assert_eq!(
-            seen(lengths, "DELETE"),
+            count_responses(lengths, "DELETE"),
             1,
             "the connection must close after an ambiguous request"
         );

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use product_tests::poll::PATIENCE;
+use product_tests::poll::WAIT_TIMEOUT;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tonic::{Code, Status, Streaming};
@@ -11,7 +11,7 @@ use wire::peerstream::{Operation, ReplicationMessage};
 use wire::{Any, Message};
 
 /// Heartbeat interval during bulk sends.
-const HEARTBEAT: Duration = Duration::from_secs(15);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(15);
 
 pub(crate) type Frame = Result<ReplicationMessage, Status>;
 
@@ -39,7 +39,7 @@ impl Session {
     }
 
     pub(crate) async fn upsert(&self, url: &str, nonce: &str, id: &str, payload: &impl Message) {
-        self.respond(url, nonce, id, payload.encode_to_vec()).await;
+        self.upsert_raw(url, nonce, id, payload.encode_to_vec()).await;
     }
 
     /// Sends a heartbeat. Streams time out after two minutes without one, which a test on a slow
@@ -49,7 +49,7 @@ impl Session {
     }
 
     /// Sends a heartbeat followed by an upsert with a raw payload.
-    pub(crate) async fn respond(&self, url: &str, nonce: &str, id: &str, value: Vec<u8>) {
+    pub(crate) async fn upsert_raw(&self, url: &str, nonce: &str, id: &str, value: Vec<u8>) {
         self.heartbeat().await;
         let resource = Any { type_url: url.into(), value };
         self.send(response(url, nonce, id, resource)).await;
@@ -67,7 +67,7 @@ impl Session {
         let sending = async {
             let mut last = Instant::now();
             for number in 0..count {
-                if last.elapsed() > HEARTBEAT {
+                if last.elapsed() > HEARTBEAT_INTERVAL {
                     send(outbound, Payload::Heartbeat(Heartbeat::default())).await;
                     last = Instant::now();
                 }
@@ -77,22 +77,22 @@ impl Session {
             }
         };
         let reading = async {
-            let (mut refusals, mut answers) = (Vec::new(), 0);
-            while answers < count {
+            let (mut rejections, mut acks) = (Vec::new(), 0);
+            while acks < count {
                 match next(inbound).await.expect("the stream should stay open") {
                     Payload::Request(request) if !request.response_nonce.is_empty() => {
                         assert_eq!(
                             request.response_nonce,
-                            answers.to_string(),
+                            acks.to_string(),
                             "ACKs must arrive in order"
                         );
-                        answers += 1;
-                        refusals.extend(request.error);
+                        acks += 1;
+                        rejections.extend(request.error);
                     }
                     _ => {}
                 }
             }
-            refusals
+            rejections
         };
         tokio::join!(sending, reading).1
     }
@@ -103,7 +103,7 @@ impl Session {
     }
 
     /// Skips to the reply for `nonce`. Returns `None` for an ACK and the error for a NACK.
-    pub(crate) async fn answer(&mut self, nonce: &str) -> Option<wire::status::Status> {
+    pub(crate) async fn wait_for_ack(&mut self, nonce: &str) -> Option<wire::status::Status> {
         loop {
             if let Payload::Request(request) =
                 self.next().await.expect("the stream should stay open")
@@ -115,7 +115,7 @@ impl Session {
     }
 
     /// Skips to the next resource sent by the peer.
-    pub(crate) async fn resource(&mut self) -> Response {
+    pub(crate) async fn next_resource(&mut self) -> Response {
         loop {
             if let Payload::Response(response) =
                 self.next().await.expect("the stream should stay open")
@@ -126,7 +126,7 @@ impl Session {
     }
 
     /// Drains the stream and returns its final status.
-    pub(crate) async fn end(&mut self) -> Status {
+    pub(crate) async fn wait_for_close(&mut self) -> Status {
         loop {
             if let Err(status) = self.next().await {
                 return status;
@@ -137,13 +137,13 @@ impl Session {
 
 async fn send(outbound: &mpsc::Sender<Frame>, payload: Payload) {
     let message = ReplicationMessage { payload: Some(payload) };
-    let sent = timeout(PATIENCE, outbound.send(Ok(message))).await;
+    let sent = timeout(WAIT_TIMEOUT, outbound.send(Ok(message))).await;
     sent.expect("timed out sending a frame").expect("the stream is closed");
 }
 
 async fn next(inbound: &mut Streaming<ReplicationMessage>) -> Result<Payload, Status> {
     let frame =
-        timeout(PATIENCE, inbound.message()).await.expect("timed out waiting for a frame")?;
+        timeout(WAIT_TIMEOUT, inbound.message()).await.expect("timed out waiting for a frame")?;
     frame.and_then(|frame| frame.payload).ok_or_else(|| Status::ok("ended"))
 }
 
@@ -158,7 +158,7 @@ fn response(url: &str, nonce: &str, id: &str, resource: Any) -> Payload {
 }
 
 /// Asserts the status code and a substring of the message.
-pub(crate) fn assert_status(status: &Status, code: Code, words: &str) {
+pub(crate) fn assert_status(status: &Status, code: Code, expected: &str) {
     assert_eq!(status.code(), code, "{status:?}");
-    assert!(status.message().contains(words), "{status:?}");
+    assert!(status.message().contains(expected), "{status:?}");
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use product_tests::peers::Cluster;
-use product_tests::poll::PATIENCE;
+use product_tests::poll::WAIT_TIMEOUT;
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -16,11 +16,11 @@ use wire::type_url::{EXPORTED_SERVICE, TRUST_BUNDLE};
 
 use crate::fake_acceptor::token_for;
 use crate::fake_dialer::client;
-use crate::guarded::Guarded;
+use crate::guarded::GuardedCluster;
 use crate::session::assert_status;
 
 /// Time after which a blocked send counts as stalled.
-const GIVEN: Duration = Duration::from_secs(10);
+const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 fn names(count: usize) -> Vec<String> {
     (0..count).map(|number| format!("bulk-{number:03}")).collect()
@@ -31,7 +31,7 @@ fn register_bulk(cluster: &Cluster, names: &[String], round: usize) {
     for name in names {
         let service = json!({ "Service": name, "Tags": [round.to_string().repeat(400_000)] });
         let row = json!({ "Node": "far", "Address": "192.0.2.1", "Service": service });
-        cluster.ask("PUT", "/v1/catalog/register", &row.to_string());
+        cluster.request_json("PUT", "/v1/catalog/register", &row.to_string());
     }
 }
 
@@ -40,22 +40,22 @@ fn register_bulk(cluster: &Cluster, names: &[String], round: usize) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn non_reading_peer_blocks_nothing_and_is_marked_failing() {
     let names = names(10);
-    let guarded = Guarded::start("unread");
+    let guarded = GuardedCluster::start("unread");
     guarded.export(&["gamma"], &names);
     let mut acceptor = guarded.gamma().await;
-    let session = acceptor.opening().await.accept();
+    let session = acceptor.next_stream().await.accept();
     session.subscribe(EXPORTED_SERVICE).await;
     session.subscribe(TRUST_BUNDLE).await;
-    guarded.see_state("gamma", "ACTIVE");
+    guarded.wait_for_state("gamma", "ACTIVE");
     // This is twice the memory limit if everything were buffered.
     for round in 0..50 {
         register_bulk(&guarded.alpha, &names, round % 10);
     }
     // A silent peer is marked failing after three missed heartbeats. On a slow machine the stream
     // has already closed and redials are failing.
-    guarded.see_state("gamma", "FAILING");
-    assert!(guarded.grown() <= 96, "memory grew by {} MiB", guarded.grown());
-    guarded.alpha.ask("PUT", "/v1/catalog/deregister", r#"{"Node": "far"}"#);
+    guarded.wait_for_state("gamma", "FAILING");
+    assert!(guarded.memory_growth() <= 96, "memory grew by {} MiB", guarded.memory_growth());
+    guarded.alpha.request_json("PUT", "/v1/catalog/deregister", r#"{"Node": "far"}"#);
     // The peering can still be deleted, and the agent shuts down promptly.
     guarded.delete("gamma");
     guarded.assert_untouched(96);
@@ -65,24 +65,24 @@ async fn non_reading_peer_blocks_nothing_and_is_marked_failing() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn peer_that_never_acks_is_limited_to_one_window() {
     let names = names(100);
-    let guarded = Guarded::start_with("unanswered", |alpha| {
+    let guarded = GuardedCluster::start_with("unanswered", |alpha| {
         for name in &names {
             let row =
                 json!({ "Node": "far", "Address": "192.0.2.1", "Service": { "Service": name } });
-            alpha.ask("PUT", "/v1/catalog/register", &row.to_string());
+            alpha.request_json("PUT", "/v1/catalog/register", &row.to_string());
         }
     });
     guarded.export(&["mallory"], &names);
     let mut mallory = guarded.mallory().await;
     mallory.subscribe(EXPORTED_SERVICE).await;
-    let (mut nonces, mut came) = (Vec::new(), BTreeSet::new());
+    let (mut nonces, mut received) = (Vec::new(), BTreeSet::new());
     // Heartbeats are sent every 15 s ahead of queued data, so the first one follows everything the
     // window allowed.
     loop {
         match mallory.next().await.unwrap() {
             Payload::Response(response) => {
                 nonces.push(response.nonce);
-                came.insert(response.resource_id);
+                received.insert(response.resource_id);
             }
             Payload::Heartbeat(_) => break,
             _ => {}
@@ -93,13 +93,13 @@ async fn peer_that_never_acks_is_limited_to_one_window() {
     for nonce in nonces {
         mallory.acknowledge(EXPORTED_SERVICE, &nonce).await;
     }
-    while let Some(missing) = names.iter().find(|name| !came.contains(*name)) {
-        let response = timeout(PATIENCE, mallory.resource()).await;
+    while let Some(missing) = names.iter().find(|name| !received.contains(*name)) {
+        let response = timeout(WAIT_TIMEOUT, mallory.next_resource()).await;
         let response = response.unwrap_or_else(|_| panic!("{missing} was never received"));
         mallory.acknowledge(&response.resource_url, &response.nonce).await;
-        came.insert(response.resource_id);
+        received.insert(response.resource_id);
     }
-    guarded.see_state("mallory", "ACTIVE");
+    guarded.wait_for_state("mallory", "ACTIVE");
     guarded.assert_untouched(64);
 }
 
@@ -108,7 +108,7 @@ async fn peer_that_never_acks_is_limited_to_one_window() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn applies_backpressure_to_peer_that_never_reads() {
     const FRAMES: usize = 200_000;
-    let guarded = Guarded::start("deaf");
+    let guarded = GuardedCluster::start("deaf");
     let mut mallory = guarded.mallory().await;
     let garbage = |number: usize| {
         let response = wire::peerstream::replication_message::Response {
@@ -121,19 +121,19 @@ async fn applies_backpressure_to_peer_that_never_reads() {
     };
     let mut sent = 0;
     while sent < FRAMES {
-        match timeout(GIVEN, mallory.outbound.send(garbage(sent))).await {
-            Ok(taken) => taken.expect("the stream is closed"),
+        match timeout(STALL_TIMEOUT, mallory.outbound.send(garbage(sent))).await {
+            Ok(result) => result.expect("the stream is closed"),
             Err(_) => break,
         }
         sent += 1;
     }
     assert!(sent < FRAMES, "the server read all {FRAMES} frames without backpressure");
-    assert!(guarded.grown() <= 64, "memory grew by {} MiB", guarded.grown());
+    assert!(guarded.memory_growth() <= 64, "memory grew by {} MiB", guarded.memory_growth());
     // The stream resumes once the peer reads. The last 80 frames may still be queued for sending.
     let last = format!("{:08x}", sent - 1);
-    let refusal = mallory.answer(&last).await.expect("refused");
-    assert!(refusal.message.contains("unsupported operation"), "{refusal:?}");
-    guarded.see_trouble("mallory", "ACTIVE", "unsupported operation");
+    let rejection = mallory.wait_for_ack(&last).await.expect("refused");
+    assert!(rejection.message.contains("unsupported operation"), "{rejection:?}");
+    guarded.wait_for_trouble("mallory", "ACTIVE", "unsupported operation");
     guarded.assert_untouched(64);
 }
 
@@ -141,7 +141,7 @@ async fn applies_backpressure_to_peer_that_never_reads() {
 /// extend.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn times_out_trickled_handshake_and_missing_open() {
-    let guarded = Guarded::start("trickle");
+    let guarded = GuardedCluster::start("trickle");
     let token = guarded.token("mallory");
     let trickled = async {
         let mut tcp = TcpStream::connect(&token.server_addresses[0]).await.unwrap();
@@ -150,7 +150,7 @@ async fn times_out_trickled_handshake_and_missing_open() {
             [0x16, 3, 1, 0x40, 0, 1, 0, 0x3f, 0xfc, 3, 3].into_iter().chain(std::iter::repeat(7));
         let mut ticks = interval(Duration::from_millis(100));
         let started = Instant::now();
-        let mut word = [0];
+        let mut byte = [0];
         loop {
             tokio::select! {
                 _ = ticks.tick() => {
@@ -158,21 +158,21 @@ async fn times_out_trickled_handshake_and_missing_open() {
                         break;
                     }
                 }
-                read = tcp.read(&mut word) => {
+                read = tcp.read(&mut byte) => {
                     // An alert may precede the close.
                     if read.is_err() || read.is_ok_and(|length| length == 0) {
                         break;
                     }
                 }
             }
-            assert!(started.elapsed() < PATIENCE, "the server did not close the connection");
+            assert!(started.elapsed() < WAIT_TIMEOUT, "the server did not close the connection");
         }
     };
     let silent = async {
         let mut client = client(&token).await;
-        let nothing = tokio_stream::pending();
+        let idle_body = tokio_stream::pending();
         let status =
-            timeout(PATIENCE, client.stream_resources(nothing)).await.unwrap().unwrap_err();
+            timeout(WAIT_TIMEOUT, client.stream_resources(idle_body)).await.unwrap().unwrap_err();
         assert_status(&status, Code::DeadlineExceeded, "no message came within 10 s");
     };
     tokio::join!(trickled, silent);
@@ -182,26 +182,32 @@ async fn times_out_trickled_handshake_and_missing_open() {
 /// The acceptor accepts TCP connections but never responds.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn times_out_on_silent_acceptor() {
-    let guarded = Guarded::start("black-hole");
-    let hole = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = hole.local_addr().unwrap().to_string();
+    let guarded = GuardedCluster::start("black-hole");
+    let black_hole = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = black_hole.local_addr().unwrap().to_string();
     let token = token_for(std::slice::from_ref(&address), Vec::new(), "");
-    let said = guarded.establish("gamma", &token).expect_err("taken");
-    assert!(said.contains("no answer in time; is the address reachable from here?"), "{said}");
-    assert!(said.contains("ports.grpc_tls (8503") && said.contains("ports.grpc = 8502"), "{said}");
+    let message = guarded.establish("gamma", &token).expect_err("taken");
+    assert!(
+        message.contains("no answer in time; is the address reachable from here?"),
+        "{message}"
+    );
+    assert!(
+        message.contains("ports.grpc_tls (8503") && message.contains("ports.grpc = 8502"),
+        "{message}"
+    );
     assert_eq!(guarded.peerings(), ["beta"]);
 
     // The acceptor serves the exchange and one stream, then redirects to the black hole. That dial
     // times out too.
     let mut acceptor = guarded.gamma().await;
-    let mut session = acceptor.opening().await.accept();
+    let mut session = acceptor.next_stream().await.accept();
     let moved = wire::peering::PeeringServerAddresses { addresses: vec![address] };
     let url = wire::type_url::SERVER_ADDRESSES;
     session.upsert(url, "1", "server-addrs", &moved).await;
-    assert_eq!(session.answer("1").await, None);
+    assert_eq!(session.wait_for_ack("1").await, None);
     session.heartbeat().await;
     drop((session, acceptor));
-    guarded.see_trouble("gamma", "FAILING", "no answer in time");
+    guarded.wait_for_trouble("gamma", "FAILING", "no answer in time");
     guarded.delete("gamma");
     guarded.assert_untouched(64);
 }

@@ -3,7 +3,7 @@
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 
-use product_tests::poll::PATIENCE;
+use product_tests::poll::WAIT_TIMEOUT;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use socket2::{Domain, Socket, Type};
 
@@ -16,9 +16,9 @@ pub(crate) fn connect(port: u16) -> TcpStream {
 pub(crate) fn connect_from(source: Ipv4Addr, port: u16) -> io::Result<TcpStream> {
     let socket = Socket::new(Domain::IPV4, Type::STREAM, None)?;
     socket.bind(&SocketAddr::from((source, 0)).into())?;
-    socket.connect_timeout(&SocketAddr::from((Ipv4Addr::LOCALHOST, port)).into(), PATIENCE)?;
-    socket.set_read_timeout(Some(PATIENCE))?;
-    socket.set_write_timeout(Some(PATIENCE))?;
+    socket.connect_timeout(&SocketAddr::from((Ipv4Addr::LOCALHOST, port)).into(), WAIT_TIMEOUT)?;
+    socket.set_read_timeout(Some(WAIT_TIMEOUT))?;
+    socket.set_write_timeout(Some(WAIT_TIMEOUT))?;
     Ok(socket.into())
 }
 
@@ -26,34 +26,34 @@ pub(crate) fn connect_from(source: Ipv4Addr, port: u16) -> io::Result<TcpStream>
 pub(crate) fn exchange(port: u16, request: &[u8]) -> String {
     let mut stream = connect(port);
     stream.write_all(request).unwrap();
-    rest(&mut stream)
+    read_until_closed(&mut stream)
 }
 
 /// Reads until the peer closes the connection. A reset counts as a close.
-pub(crate) fn rest(stream: &mut TcpStream) -> String {
-    let mut answer = Vec::new();
-    if let Err(error) = stream.read_to_end(&mut answer) {
+pub(crate) fn read_until_closed(stream: &mut TcpStream) -> String {
+    let mut response = Vec::new();
+    if let Err(error) = stream.read_to_end(&mut response) {
         assert_ne!(
             error.kind(),
             io::ErrorKind::WouldBlock,
-            "the connection is still open after {PATIENCE:?}"
+            "the connection is still open after {WAIT_TIMEOUT:?}"
         );
     }
-    String::from_utf8_lossy(&answer).into_owned()
+    String::from_utf8_lossy(&response).into_owned()
 }
 
 /// Sends `piece` repeatedly until a write fails or the byte limit is reached. Returns the bytes
 /// sent and the response.
-pub(crate) fn flood(stream: &mut TcpStream, piece: &[u8], most: u64) -> (u64, String) {
+pub(crate) fn flood(stream: &mut TcpStream, piece: &[u8], max_bytes: u64) -> (u64, String) {
     let mut sent = 0;
-    while sent < most && stream.write_all(piece).is_ok() {
+    while sent < max_bytes && stream.write_all(piece).is_ok() {
         sent += piece.len() as u64;
     }
-    (sent, rest(stream))
+    (sent, read_until_closed(stream))
 }
 
 /// Raises this process's open file limit to the hard limit and returns it.
-pub(crate) fn allow_many_open_files() -> u64 {
+pub(crate) fn raise_open_file_limit() -> u64 {
     let maximum = getrlimit(Resource::Nofile).maximum;
     let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
     getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)

@@ -7,23 +7,23 @@ use wire::service::{CheckServiceNode, HealthCheck};
 use wire::type_url::{EXPORTED_SERVICE, EXPORTED_SERVICE_LIST, SERVER_ADDRESSES, TRUST_BUNDLE};
 
 use crate::fake_dialer::{client, exchange, open};
-use crate::guarded::Guarded;
-use crate::payload::{instance, payload, single};
+use crate::guarded::GuardedCluster;
+use crate::payload::{instance, payload, single_instance};
 use crate::session::assert_status;
 
 /// peering/I-30
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rejects_and_reports_protocol_violations() {
-    let guarded = Guarded::start("rules");
+    let guarded = GuardedCluster::start("rules");
     let mut mallory = guarded.mallory().await;
     // A second `Open` and a frame without a nonce are ignored.
     mallory.send(Payload::Open(Open::default())).await;
     mallory.heartbeat().await;
-    mallory.respond("type.googleapis.com/no.Such", "1", "web", vec![0xff; 9]).await;
-    assert_eq!(mallory.answer("1").await.unwrap().code, 3);
-    guarded.see_trouble("mallory", "ACTIVE", "unknown resource type");
-    mallory.respond(EXPORTED_SERVICE, "2", "web", vec![0xff; 9]).await;
-    assert!(mallory.answer("2").await.unwrap().message.contains("cannot decode the payload"));
+    mallory.upsert_raw("type.googleapis.com/no.Such", "1", "web", vec![0xff; 9]).await;
+    assert_eq!(mallory.wait_for_ack("1").await.unwrap().code, 3);
+    guarded.wait_for_trouble("mallory", "ACTIVE", "unknown resource type");
+    mallory.upsert_raw(EXPORTED_SERVICE, "2", "web", vec![0xff; 9]).await;
+    assert!(mallory.wait_for_ack("2").await.unwrap().message.contains("cannot decode the payload"));
     let unsupported = Response {
         nonce: "3".into(),
         resource_url: EXPORTED_SERVICE.into(),
@@ -32,16 +32,18 @@ async fn rejects_and_reports_protocol_violations() {
         resource: None,
     };
     mallory.send(Payload::Response(unsupported)).await;
-    assert!(mallory.answer("3").await.unwrap().message.contains("unsupported operation"));
-    let mut of_another = instance("n", "web", "web-1");
-    of_another.checks = vec![HealthCheck {
+    assert!(mallory.wait_for_ack("3").await.unwrap().message.contains("unsupported operation"));
+    let mut foreign_check = instance("n", "web", "web-1");
+    foreign_check.checks = vec![HealthCheck {
         node: "alpha".into(),
         check_id: "service:web-1".into(),
         ..HealthCheck::default()
     }];
-    mallory.upsert(EXPORTED_SERVICE, "4", "web", &payload(vec![of_another])).await;
-    assert!(mallory.answer("4").await.unwrap().message.contains("Nodes[0].Checks.Node must be"));
-    guarded.see_trouble("mallory", "ACTIVE", "Checks.Node must be");
+    mallory.upsert(EXPORTED_SERVICE, "4", "web", &payload(vec![foreign_check])).await;
+    assert!(
+        mallory.wait_for_ack("4").await.unwrap().message.contains("Nodes[0].Checks.Node must be")
+    );
+    guarded.wait_for_trouble("mallory", "ACTIVE", "Checks.Node must be");
     assert_eq!(guarded.imported("mallory", "web"), Vec::<String>::new());
 
     // A flood of NACKs for resources that were never sent.
@@ -49,12 +51,12 @@ async fn rejects_and_reports_protocol_violations() {
         let error = Some(wire::status::Status { code: 13, ..Default::default() });
         let (resource_url, response_nonce) = (TRUST_BUNDLE.to_owned(), String::new());
         mallory.subscribe(TRUST_BUNDLE).await;
-        let refusal = Request { resource_url, response_nonce, error, ..Request::default() };
-        mallory.send(Payload::Request(refusal)).await;
+        let rejection = Request { resource_url, response_nonce, error, ..Request::default() };
+        mallory.send(Payload::Request(rejection)).await;
     }
     mallory.subscribe("type.googleapis.com/no.Such").await;
-    assert_status(&mallory.end().await, Code::InvalidArgument, "unknown resource URL");
-    guarded.see_trouble("mallory", "FAILING", "unknown resource URL");
+    assert_status(&mallory.wait_for_close().await, Code::InvalidArgument, "unknown resource URL");
+    guarded.wait_for_trouble("mallory", "FAILING", "unknown resource URL");
     guarded.assert_untouched(64);
 }
 
@@ -62,7 +64,7 @@ async fn rejects_and_reports_protocol_violations() {
 /// peering/T-5
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn oversized_message_closes_only_its_stream() {
-    let guarded = Guarded::start("large");
+    let guarded = GuardedCluster::start("large");
     let mut mallory = guarded.mallory().await;
     // Above tonic's default limit of 4 MiB.
     let mut nodes: Vec<CheckServiceNode> =
@@ -71,13 +73,13 @@ async fn oversized_message_closes_only_its_stream() {
         node.service.as_mut().unwrap().tags = vec!["x".repeat(30_000)];
     }
     mallory.upsert(EXPORTED_SERVICE, "0", "web", &payload(nodes)).await;
-    assert_eq!(mallory.answer("0").await, None);
+    assert_eq!(mallory.wait_for_ack("0").await, None);
     assert_eq!(guarded.imported("mallory", "web").len(), 200);
 
     let value = vec![0; wire_grpc::MAX_MESSAGE_BYTES + 1];
-    mallory.respond(EXPORTED_SERVICE, "1", "web", value).await;
-    assert_status(&mallory.end().await, Code::OutOfRange, "message length too large");
-    guarded.see_trouble("mallory", "FAILING", "message length too large");
+    mallory.upsert_raw(EXPORTED_SERVICE, "1", "web", value).await;
+    assert_status(&mallory.wait_for_close().await, Code::OutOfRange, "message length too large");
+    guarded.wait_for_trouble("mallory", "FAILING", "message length too large");
     guarded.assert_untouched(160);
 }
 
@@ -86,10 +88,10 @@ async fn oversized_message_closes_only_its_stream() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rejects_decoding_bomb_before_expanding_it() {
     const PAIRS: usize = 2 * 1024 * 1024;
-    let guarded = Guarded::start("bomb");
+    let guarded = GuardedCluster::start("bomb");
     let mut mallory = guarded.mallory().await;
     let empty_fields = |field: u8| [field << 3 | 2, 0].repeat(PAIRS);
-    let within = |field: u8, inner: Vec<u8>| {
+    let nested = |field: u8, inner: Vec<u8>| {
         let mut bytes = vec![field << 3 | 2];
         let mut length = inner.len();
         while length >= 0x80 {
@@ -100,26 +102,30 @@ async fn rejects_decoding_bomb_before_expanding_it() {
         bytes.extend(inner);
         bytes
     };
-    for (nonce, url, value, words) in [
+    for (nonce, url, value, expected) in [
         ("1", EXPORTED_SERVICE, empty_fields(1), "Nodes[0].Node must be set"),
         // Checks of one instance, tags of its service, and listeners of its proxy.
-        ("2", EXPORTED_SERVICE, within(1, empty_fields(3)), "Nodes[0] is larger than"),
-        ("3", EXPORTED_SERVICE, within(1, within(2, empty_fields(4))), "Nodes[0] is larger than"),
+        ("2", EXPORTED_SERVICE, nested(1, empty_fields(3)), "Nodes[0] is larger than"),
+        ("3", EXPORTED_SERVICE, nested(1, nested(2, empty_fields(4))), "Nodes[0] is larger than"),
         (
             "4",
             EXPORTED_SERVICE,
-            within(1, within(2, within(11, empty_fields(6)))),
+            nested(1, nested(2, nested(11, empty_fields(6)))),
             "Nodes[0] is larger than",
         ),
         ("5", EXPORTED_SERVICE_LIST, empty_fields(1), "Services[0] must be a service's name"),
         ("6", TRUST_BUNDLE, empty_fields(3), "the payload is larger than"),
         ("7", TRUST_BUNDLE, vec![0xff; 9], "cannot decode the payload"),
     ] {
-        mallory.respond(url, nonce, "web", value).await;
-        let refusal = mallory.answer(nonce).await.expect("refused").message;
-        assert!(guarded.grown() <= 96, "{nonce}: memory grew by {} MiB", guarded.grown());
-        assert!(refusal.contains(words), "{nonce}: {refusal}");
-        guarded.see_trouble("mallory", "ACTIVE", words);
+        mallory.upsert_raw(url, nonce, "web", value).await;
+        let rejection = mallory.wait_for_ack(nonce).await.expect("refused").message;
+        assert!(
+            guarded.memory_growth() <= 96,
+            "{nonce}: memory grew by {} MiB",
+            guarded.memory_growth()
+        );
+        assert!(rejection.contains(expected), "{nonce}: {rejection}");
+        guarded.wait_for_trouble("mallory", "ACTIVE", expected);
     }
     assert_eq!(guarded.imported("mallory", "web"), Vec::<String>::new());
     guarded.assert_untouched(96);
@@ -127,35 +133,39 @@ async fn rejects_decoding_bomb_before_expanding_it() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replayed_nonces_are_harmless() {
-    let guarded = Guarded::start("nonces");
+    let guarded = GuardedCluster::start("nonces");
     guarded.export(&["mallory"], &["web"]);
     let mut mallory = guarded.mallory().await;
     // The peer reuses its own nonce: each upsert gets an ACK, and the last one wins.
     for id in ["web-1", "web-2", "web-3"] {
         let nodes = vec![instance("n", "web", id)];
         mallory.upsert(EXPORTED_SERVICE, "00000001", "web", &payload(nodes)).await;
-        assert_eq!(mallory.answer("00000001").await, None);
+        assert_eq!(mallory.wait_for_ack("00000001").await, None);
     }
     assert_eq!(guarded.imported("mallory", "web"), ["n 203.0.113.66 web-3"]);
     // The peer replays our nonce: it is accepted once and then ignored.
     mallory.subscribe(EXPORTED_SERVICE).await;
-    let nonce = mallory.resource().await.nonce;
+    let nonce = mallory.next_resource().await.nonce;
     for _ in 0..1_000 {
         mallory.acknowledge(EXPORTED_SERVICE, &nonce).await;
     }
     mallory.upsert(EXPORTED_SERVICE, "2", "web", &payload(Vec::new())).await;
-    assert_eq!(mallory.answer("2").await, None);
-    guarded.see_state("mallory", "ACTIVE");
+    assert_eq!(mallory.wait_for_ack("2").await, None);
+    guarded.wait_for_state("mallory", "ACTIVE");
     // The first request for a type is a subscription and must not carry a nonce.
     mallory.acknowledge(TRUST_BUNDLE, &nonce).await;
-    assert_status(&mallory.end().await, Code::InvalidArgument, "must not contain a nonce");
-    guarded.see_trouble("mallory", "FAILING", "must not contain a nonce");
+    assert_status(
+        &mallory.wait_for_close().await,
+        Code::InvalidArgument,
+        "must not contain a nonce",
+    );
+    guarded.wait_for_trouble("mallory", "FAILING", "must not contain a nonce");
     guarded.assert_untouched(64);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn repeated_subscriptions_send_each_resource_once() {
-    let guarded = Guarded::start("flood");
+    let guarded = GuardedCluster::start("flood");
     guarded.export(&["mallory"], &["web"]);
     let mut mallory = guarded.mallory().await;
     for _ in 0..5_000 {
@@ -176,10 +186,11 @@ async fn repeated_subscriptions_send_each_resource_once() {
     sent.sort();
     let resources = sent.len();
     sent.dedup();
-    let once = ["exported-service-list", "roots", "server-addrs", "web", "web-sidecar-proxy"];
-    assert!(sent.iter().all(|id| once.contains(&id.as_str())), "{sent:?}");
-    assert!(resources <= once.len(), "{resources} resources: {sent:?}");
-    guarded.see_state("mallory", "ACTIVE");
+    let expected_ids =
+        ["exported-service-list", "roots", "server-addrs", "web", "web-sidecar-proxy"];
+    assert!(sent.iter().all(|id| expected_ids.contains(&id.as_str())), "{sent:?}");
+    assert!(resources <= expected_ids.len(), "{resources} resources: {sent:?}");
+    guarded.wait_for_state("mallory", "ACTIVE");
     guarded.assert_untouched(64);
 }
 
@@ -187,7 +198,7 @@ async fn repeated_subscriptions_send_each_resource_once() {
 /// promoted once. peering/T-20, peering/I-31
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn racing_streams_are_both_accepted_and_one_survives() {
-    let guarded = Guarded::start("two-streams");
+    let guarded = GuardedCluster::start("two-streams");
     for round in 0..10 {
         let token = guarded.token(&format!("racer-{round}"));
         let secret = exchange(&token).await.unwrap();
@@ -198,19 +209,19 @@ async fn racing_streams_are_both_accepted_and_one_survives() {
             two.expect("the stream should be accepted"),
         );
         // One stream is closed and the other keeps working.
-        let stays = tokio::select! {
-            _ = one.end() => &mut two,
-            _ = two.end() => &mut one,
+        let survivor = tokio::select! {
+            _ = one.wait_for_close() => &mut two,
+            _ = two.wait_for_close() => &mut one,
         };
-        stays.upsert(EXPORTED_SERVICE, "1", "web", &single("web")).await;
-        assert_eq!(stays.answer("1").await, None);
+        survivor.upsert(EXPORTED_SERVICE, "1", "web", &single_instance("web")).await;
+        assert_eq!(survivor.wait_for_ack("1").await, None);
     }
     guarded.assert_untouched(64);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn returns_eof_when_stream_ends_before_open() {
-    let guarded = Guarded::start("no-open");
+    let guarded = GuardedCluster::start("no-open");
     let mut client = client(&guarded.token("mallory")).await;
     let status = client.stream_resources(tokio_stream::empty()).await.unwrap_err();
     assert_status(&status, Code::Unknown, "EOF");

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use product_tests::agent::{Agent, Plan};
-use product_tests::poll::{self, PATIENCE};
+use product_tests::agent::{Agent, AgentSpec};
+use product_tests::poll::{self, WAIT_TIMEOUT};
 use product_tests::scratch::Scratch;
 use product_tests::{http, log};
 use serde_json::{Value, json};
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use crate::{consul, memory};
 
 /// Endpoints that together expose everything a client can store.
-const PAGES: [&str; 12] = [
+const STATE_PATHS: [&str; 12] = [
     "/v1/kv/?recurse",
     "/v1/catalog/nodes",
     "/v1/catalog/services",
@@ -35,59 +35,69 @@ pub(crate) struct Subject {
     pub(crate) agent: Agent,
     pub(crate) scratch: Scratch,
     before: Dump,
-    mark: u64,
+    baseline_memory: u64,
 }
 
 impl Subject {
     pub(crate) fn start(purpose: &str) -> Self {
-        Self::with(purpose, "")
+        Self::start_with_config(purpose, "")
     }
 
     /// Like `start`, with additional HCL configuration.
-    pub(crate) fn with(purpose: &str, more: &str) -> Self {
+    pub(crate) fn start_with_config(purpose: &str, extra_hcl: &str) -> Self {
         let scratch = Scratch::new(&format!("hostile-{purpose}")).unwrap();
-        let mut plan = Plan::new(&consul(), "subject", "dc1");
-        plan.more = more.to_owned();
-        let agent = Agent::start(&scratch, plan).unwrap_or_else(|why| panic!("{why}"));
-        Self::around(scratch, agent)
+        let mut plan = AgentSpec::new(&consul(), "subject", "dc1");
+        plan.extra_hcl = extra_hcl.to_owned();
+        let agent = Agent::start(&scratch, plan).unwrap_or_else(|error| panic!("{error}"));
+        Self::from_agent(scratch, agent)
     }
 
     /// Seeds a running agent and records its baseline.
-    pub(crate) fn around(scratch: Scratch, agent: Agent) -> Self {
-        plant(&agent);
+    pub(crate) fn from_agent(scratch: Scratch, agent: Agent) -> Self {
+        seed_data(&agent);
         let before = dump(&agent);
-        let mark = memory::mark(agent.process.id());
-        Self { agent, scratch, before, mark }
+        let baseline_memory = memory::reset_peak(agent.process.id());
+        Self { agent, scratch, before, baseline_memory }
     }
 
     /// Sends a request that must fail with `status` and a concise error, and returns the error.
-    pub(crate) fn refused(&self, status: u16, method: &str, path: &str, body: &str) -> String {
-        let shown: String = format!("{method} {path} {body}").chars().take(200).collect();
-        let answer = self.agent.request(method, path, body).unwrap_or_else(|why| panic!("{why}"));
-        let said = answer.body.trim();
-        assert_eq!(answer.status, status, "{shown}: {said}");
-        assert!(is_short(said), "{shown}: expected one short line: {said}");
-        said.to_owned()
+    pub(crate) fn expect_rejection(
+        &self,
+        status: u16,
+        method: &str,
+        path: &str,
+        body: &str,
+    ) -> String {
+        let request: String = format!("{method} {path} {body}").chars().take(200).collect();
+        let response =
+            self.agent.request(method, path, body).unwrap_or_else(|error| panic!("{error}"));
+        let message = response.body.trim();
+        assert_eq!(response.status, status, "{request}: {message}");
+        assert!(is_concise_error(message), "{request}: expected one short line: {message}");
+        message.to_owned()
     }
 
     /// Runs a command that must exit with code 1 and a concise error, and returns the error.
-    pub(crate) fn refused_command(&self, args: &[&str]) -> String {
-        let output = self.agent.cli(args).unwrap_or_else(|why| panic!("{why}"));
-        let said = String::from_utf8_lossy(&output.stderr).trim().to_owned();
-        assert_eq!(output.status.code(), Some(1), "{args:?} was accepted: {said}");
-        assert!(is_short(&said), "{args:?}: expected one short line: {said}");
-        said
+    pub(crate) fn expect_command_failure(&self, args: &[&str]) -> String {
+        let output = self.agent.cli(args).unwrap_or_else(|error| panic!("{error}"));
+        let message = String::from_utf8_lossy(&output.stderr).trim().to_owned();
+        assert_eq!(output.status.code(), Some(1), "{args:?} was accepted: {message}");
+        assert!(is_concise_error(&message), "{args:?}: expected one short line: {message}");
+        message
     }
 
     /// Asserts that another client can still write.
-    pub(crate) fn assert_answers_others(&self) {
-        assert_eq!(self.agent.ask("PUT", "/v1/kv/others", "served"), Ok(Value::Bool(true)));
-        assert_eq!(self.agent.ask("DELETE", "/v1/kv/others", ""), Ok(Value::Bool(true)));
+    pub(crate) fn assert_serves_other_clients(&self) {
+        assert_eq!(
+            self.agent.request_json("PUT", "/v1/kv/others", "served"),
+            Ok(Value::Bool(true))
+        );
+        assert_eq!(self.agent.request_json("DELETE", "/v1/kv/others", ""), Ok(Value::Bool(true)));
     }
 
     /// Asserts that the stored state is unchanged and that the agent did not panic.
     pub(crate) fn assert_untouched(&self) {
-        self.assert_answers_others();
+        self.assert_serves_other_clients();
         let after = dump(&self.agent);
         for (path, rows) in &self.before {
             assert_eq!(&after[path], rows, "{path} has changed");
@@ -97,42 +107,45 @@ impl Subject {
 
     /// Asserts that peak memory grew by at most `mebibytes`.
     pub(crate) fn assert_memory(&self, mebibytes: u64) {
-        memory::assert_bounded(self.agent.process.id(), self.mark, mebibytes);
+        memory::assert_bounded(self.agent.process.id(), self.baseline_memory, mebibytes);
     }
 
     /// Kills the agent with SIGKILL and starts it again.
     pub(crate) fn kill_and_restart(self) -> Self {
         let Self { agent, scratch, before, .. } = self;
-        let mut agent = agent.kill_and_launch().unwrap_or_else(|why| panic!("{why}"));
-        agent.wait_for_leader().unwrap_or_else(|why| panic!("{why}"));
+        let mut agent = agent.kill_and_launch().unwrap_or_else(|error| panic!("{error}"));
+        agent.wait_for_leader().unwrap_or_else(|error| panic!("{error}"));
         await_registered(&agent);
-        let mark = memory::mark(agent.process.id());
-        Self { agent, scratch, before, mark }
+        let baseline_memory = memory::reset_peak(agent.process.id());
+        Self { agent, scratch, before, baseline_memory }
     }
 }
 
 /// Returns `true` for a single line or a Consul-style multi-error list that is under 1000 bytes and
 /// free of terminal control characters.
-pub(crate) fn is_short(said: &str) -> bool {
-    let mut lines = said.lines();
-    let announced = lines.next().is_some_and(|first| first.ends_with("occurred:"));
-    let in_order = lines.all(|line| line.is_empty() || (announced && line.starts_with("\t* ")));
-    let printable = said.chars().all(|c| !c.is_control() || matches!(c, '\n' | '\t'));
-    in_order && printable && !said.is_empty() && said.len() < 1_000
+pub(crate) fn is_concise_error(message: &str) -> bool {
+    let mut lines = message.lines();
+    let is_multi_error = lines.next().is_some_and(|first| first.ends_with("occurred:"));
+    let well_formed =
+        lines.all(|line| line.is_empty() || (is_multi_error && line.starts_with("\t* ")));
+    let printable = message.chars().all(|c| !c.is_control() || matches!(c, '\n' | '\t'));
+    well_formed && printable && !message.is_empty() && message.len() < 1_000
 }
 
 /// Reads all state endpoints.
 pub(crate) fn dump(agent: &Agent) -> Dump {
-    let page = |path| match agent.request("GET", path, "") {
-        Ok(answer) if matches!(answer.status, 200 | 404) => (path, answer.json()),
+    let read = |path| match agent.request("GET", path, "") {
+        Ok(response) if matches!(response.status, 200 | 404) => (path, response.json()),
         other => panic!("GET {path}: {other:?}"),
     };
-    PAGES.into_iter().map(page).collect()
+    STATE_PATHS.into_iter().map(read).collect()
 }
 
-fn plant(agent: &Agent) {
+fn seed_data(agent: &Agent) {
     let put = |path: &str, body: Value| {
-        agent.ask("PUT", path, &body.to_string()).unwrap_or_else(|why| panic!("{why}"));
+        agent
+            .request_json("PUT", path, &body.to_string())
+            .unwrap_or_else(|error| panic!("{error}"));
     };
     for number in 0..10 {
         put(&format!("/v1/kv/ours/{number}"), json!("ours"));
@@ -157,27 +170,31 @@ fn plant(agent: &Agent) {
     put("/v1/namespace", json!({ "Name": "stage" }));
     await_registered(agent);
     // The CA is initialized right after the election, and tokens require it.
-    let token = || agent.ask("POST", "/v1/peering/token", "{\"PeerName\": \"friend\"}");
-    poll::until(PATIENCE, token).unwrap_or_else(|why| panic!("{why}"));
+    let token = || agent.request_json("POST", "/v1/peering/token", "{\"PeerName\": \"friend\"}");
+    poll::until(WAIT_TIMEOUT, token).unwrap_or_else(|error| panic!("{error}"));
 }
 
 /// Waits until the agent's own registrations are in the catalog, after which the state is stable.
 fn await_registered(agent: &Agent) {
     let registered =
-        agent.await_json("/v1/health/state/any", PATIENCE, "all checks are there", |all| {
+        agent.await_json("/v1/health/state/any", WAIT_TIMEOUT, "all checks are there", |all| {
             let names = all.as_array().into_iter().flatten().map(|check| &check["CheckID"]);
             names.filter(|id| *id == "service:web" || *id == "serfHealth").count() == 2
         });
-    registered.unwrap_or_else(|why| panic!("{why}"));
-    let tagged =
-        agent.await_json("/v1/catalog/services", PATIENCE, "all services are there", |all| {
+    registered.unwrap_or_else(|error| panic!("{error}"));
+    let cataloged =
+        agent.await_json("/v1/catalog/services", WAIT_TIMEOUT, "all services are there", |all| {
             ["consul", "web", "db"].iter().all(|name| !all[name].is_null())
         });
-    tagged.unwrap_or_else(|why| panic!("{why}"));
+    cataloged.unwrap_or_else(|error| panic!("{error}"));
 }
 
 /// Checks that an unrelated client's read succeeds.
-pub(crate) fn is_answered(port: u16) -> Result<(), String> {
-    let answer = http::request(port, "GET", "/v1/kv/ours/1?raw", "")?;
-    if answer.status == 200 { Ok(()) } else { Err(format!("{} {}", answer.status, answer.body)) }
+pub(crate) fn probe(port: u16) -> Result<(), String> {
+    let response = http::request(port, "GET", "/v1/kv/ours/1?raw", "")?;
+    if response.status == 200 {
+        Ok(())
+    } else {
+        Err(format!("{} {}", response.status, response.body))
+    }
 }

@@ -5,98 +5,110 @@ use product_tests::peers::Cluster;
 use serde_json::json;
 
 use crate::fake_dialer::{dial, exchange};
-use crate::guarded::{Guarded, establish};
+use crate::guarded::{GuardedCluster, establish};
 
 const JWT: &str = "eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiJhZG1pbiIsImF1ZCI6IlNvbHIifQ.5T7L_L1MPfQ_5FjKGa1fTPqrzwK4bNSM812nW6oyjb8";
 /// A base64-encoded kubeconfig, which resembles a peering token.
-const FOREIGN: &str = "eyJhcGlWZXJzaW9uIjoidjEiLCJraW5kIjoiQ29uZmlnIiwiY2x1c3RlcnMiOltdfQ==";
-const A_NEW_ONE: &str =
+const KUBECONFIG_BASE64: &str =
+    "eyJhcGlWZXJzaW9uIjoidjEiLCJraW5kIjoiQ29uZmlnIiwiY2x1c3RlcnMiOltdfQ==";
+const NEW_TOKEN_REQUIRED: &str =
     "a new peering token must be generated: invalid peering establishment secret";
 
 /// Asserts that `token` is rejected with a short error that does not echo it and leaves no peering.
 /// Returns the error.
-fn refusal(guarded: &Guarded, token: &str) -> String {
-    let said = guarded.establish("wrong", token).expect_err("taken").trim().to_owned();
+fn expect_rejection(guarded: &GuardedCluster, token: &str) -> String {
+    let message = guarded.establish("wrong", token).expect_err("taken").trim().to_owned();
     assert!(
-        said.len() < 1_000,
+        message.len() < 1_000,
         "{} bytes: {}",
-        said.len(),
-        said.chars().take(1_000).collect::<String>()
+        message.len(),
+        message.chars().take(1_000).collect::<String>()
     );
     let piece = token.get(..token.len().min(40)).unwrap_or(token);
-    assert!(piece.len() < 8 || !said.contains(piece), "the error must not echo the token: {said}");
-    assert_eq!(guarded.peerings(), ["beta"], "{said}");
-    said
+    assert!(
+        piece.len() < 8 || !message.contains(piece),
+        "the error must not echo the token: {message}"
+    );
+    assert_eq!(guarded.peerings(), ["beta"], "{message}");
+    message
 }
 
 /// Generates an encoded token on `beta` for the peer `name`.
-fn token_of_beta(guarded: &Guarded, name: &str) -> String {
+fn beta_token(guarded: &GuardedCluster, name: &str) -> String {
     let body = json!({ "PeerName": name }).to_string();
-    let answer = guarded.beta.ask("POST", "/v1/peering/token", &body);
-    answer["PeeringToken"].as_str().unwrap().to_owned()
+    let response = guarded.beta.request_json("POST", "/v1/peering/token", &body);
+    response["PeeringToken"].as_str().unwrap().to_owned()
 }
 
 /// Asserts that neither the token nor its secret appears in the log.
-fn assert_secret(cluster: &Cluster, token: &str) {
-    let (log, read) = (cluster.agent.process.log(), PeeringToken::decode(token).unwrap());
-    assert!(!log.contains(token) && !log.contains(read.establishment_secret.expose()));
+fn assert_not_logged(cluster: &Cluster, token: &str) {
+    let (log, decoded) = (cluster.agent.process.log(), PeeringToken::decode(token).unwrap());
+    assert!(!log.contains(token) && !log.contains(decoded.establishment_secret.expose()));
 }
 
 /// peering/I-29
 #[test]
 fn rejects_malformed_tokens_with_one_line_error() {
-    let guarded = Guarded::start("no-token");
-    let good = token_of_beta(&guarded, "extra");
+    let guarded = GuardedCluster::start("no-token");
+    let good = beta_token(&guarded, "extra");
     // Truncated tokens.
     for length in (0..good.len()).step_by(97) {
-        refusal(&guarded, &good[..length]);
+        expect_rejection(&guarded, &good[..length]);
     }
     // Tokens with one corrupted character.
-    for at in (0..good.len()).step_by(211) {
+    for offset in (0..good.len()).step_by(211) {
         let mut garbled = good.clone().into_bytes();
-        garbled[at] = if garbled[at] == b'!' { b'?' } else { b'!' };
-        refusal(&guarded, &String::from_utf8(garbled).unwrap());
+        garbled[offset] = if garbled[offset] == b'!' { b'?' } else { b'!' };
+        expect_rejection(&guarded, &String::from_utf8(garbled).unwrap());
     }
     // Credentials of other products.
-    assert!(refusal(&guarded, JWT).contains("this looks like a JWT, not a peering token"));
-    assert_eq!(refusal(&guarded, FOREIGN), "peering token server addresses value is empty");
+    assert!(expect_rejection(&guarded, JWT).contains("this looks like a JWT, not a peering token"));
+    assert_eq!(
+        expect_rejection(&guarded, KUBECONFIG_BASE64),
+        "peering token server addresses value is empty"
+    );
     for other in ["", "\0\0\0\0", "hvs.CAESIJ3x", "-----BEGIN CERTIFICATE-----", "[]", "W10="] {
-        refusal(&guarded, other);
+        expect_rejection(&guarded, other);
     }
     // The same through the CLI.
     for wrong in ["not-base64!", JWT, &good[..good.len() / 2 / 4 * 4]] {
         let args = ["peering", "establish", "-name", "wrong", "-peering-token", wrong];
         let output = guarded.alpha.agent.cli(&args).unwrap();
-        let said = String::from_utf8_lossy(&output.stderr).trim().to_owned();
-        assert_eq!(output.status.code(), Some(1), "{said}");
-        assert!(said.starts_with("Error establishing peering for wrong:"), "{said}");
-        assert!(said.lines().count() == 1 && !said.contains(wrong), "{said}");
+        let message = String::from_utf8_lossy(&output.stderr).trim().to_owned();
+        assert_eq!(output.status.code(), Some(1), "{message}");
+        assert!(message.starts_with("Error establishing peering for wrong:"), "{message}");
+        assert!(message.lines().count() == 1 && !message.contains(wrong), "{message}");
     }
     // None of this consumed the valid token.
     guarded.establish("extra", &good).unwrap();
-    guarded.see_state("extra", "ACTIVE");
+    guarded.wait_for_state("extra", "ACTIVE");
     for cluster in [&guarded.alpha, &guarded.beta] {
-        assert_secret(cluster, &good);
+        assert_not_logged(cluster, &good);
     }
     guarded.assert_untouched(64);
 }
 
 #[test]
 fn rejects_huge_tokens_without_echoing_them() {
-    let guarded = Guarded::start("huge-token");
+    let guarded = GuardedCluster::start("huge-token");
     for megabytes in [10, 100] {
         let body = json!({ "PeerName": "wrong", "PeeringToken": "eHh4".repeat(megabytes << 18) });
-        let said = guarded.alpha.agent.request("POST", "/v1/peering/establish", &body.to_string());
+        let message =
+            guarded.alpha.agent.request("POST", "/v1/peering/establish", &body.to_string());
         // The server does not drain the body, so the response may be lost to a reset.
-        if let Ok(answer) = said {
-            assert_eq!(answer.status, 413, "{}", answer.body);
-            assert!(answer.body.contains("too large, max size: 1048576 bytes"), "{}", answer.body);
+        if let Ok(response) = message {
+            assert_eq!(response.status, 413, "{}", response.body);
+            assert!(
+                response.body.contains("too large, max size: 1048576 bytes"),
+                "{}",
+                response.body
+            );
         }
     }
     // Large, but within the body size limit.
     let huge = "x".repeat(600_000);
-    refusal(&guarded, &huge);
-    let decoded = PeeringToken::decode(&token_of_beta(&guarded, "extra")).unwrap();
+    expect_rejection(&guarded, &huge);
+    let decoded = PeeringToken::decode(&beta_token(&guarded, "extra")).unwrap();
     for change in [
         |token: &mut PeeringToken, huge: &str| token.server_name = huge.into(),
         |token: &mut PeeringToken, huge: &str| token.server_addresses = vec![huge.into()],
@@ -109,13 +121,13 @@ fn rejects_huge_tokens_without_echoing_them() {
     ] {
         let mut token = decoded.clone();
         change(&mut token, &huge);
-        refusal(&guarded, &token.encode());
+        expect_rejection(&guarded, &token.encode());
     }
     // Only a few of tens of thousands of unreachable addresses are tried.
     let many = (0..40_000).map(|n| format!("127.0.0.1:{}", n % 9 + 1)).collect();
     let many = PeeringToken { server_addresses: many, ..decoded };
-    let said = guarded.establish("wrong", &many.encode()).expect_err("taken");
-    assert!(said.len() < 5_000 && said.contains("Connection refused"), "{said}");
+    let message = guarded.establish("wrong", &many.encode()).expect_err("taken");
+    assert!(message.len() < 5_000 && message.contains("Connection refused"), "{message}");
     assert_eq!(guarded.peerings(), ["beta"]);
     guarded.assert_untouched(64);
 }
@@ -123,27 +135,27 @@ fn rejects_huge_tokens_without_echoing_them() {
 /// peering/T-22, peering/I-3
 #[test]
 fn rejects_own_superseded_and_used_tokens() {
-    let guarded = Guarded::start("used-token");
-    let own = guarded.token("extra").encode();
-    let said = guarded.establish("self", &own).unwrap_err();
-    assert!(said.starts_with("cannot create a peering within the same cluster"), "{said}");
+    let guarded = GuardedCluster::start("used-token");
+    let own_token = guarded.token("extra").encode();
+    let message = guarded.establish("self", &own_token).unwrap_err();
+    assert!(message.starts_with("cannot create a peering within the same cluster"), "{message}");
     guarded.delete("extra");
 
-    let (superseded, good) = (token_of_beta(&guarded, "extra"), token_of_beta(&guarded, "extra"));
-    assert!(refusal(&guarded, &superseded).contains(A_NEW_ONE));
+    let (superseded, good) = (beta_token(&guarded, "extra"), beta_token(&guarded, "extra"));
+    assert!(expect_rejection(&guarded, &superseded).contains(NEW_TOKEN_REQUIRED));
     guarded.establish("extra", &good).unwrap();
     for name in ["extra", "other"] {
-        let said = guarded.establish(name, &good).expect_err("used");
-        assert!(said.contains(A_NEW_ONE), "{said}");
+        let message = guarded.establish(name, &good).expect_err("used");
+        assert!(message.contains(NEW_TOKEN_REQUIRED), "{message}");
     }
     assert_eq!(guarded.peerings(), ["beta", "extra"]);
-    guarded.see_state("extra", "ACTIVE");
+    guarded.wait_for_state("extra", "ACTIVE");
     // A name used for a dialing peering cannot also generate a token.
     let body = json!({ "PeerName": "extra" }).to_string();
-    let said = guarded.alpha.agent.request("POST", "/v1/peering/token", &body).unwrap();
-    assert!(said.body.contains("there is already an established peering"), "{}", said.body);
+    let message = guarded.alpha.agent.request("POST", "/v1/peering/token", &body).unwrap();
+    assert!(message.body.contains("there is already an established peering"), "{}", message.body);
     for cluster in [&guarded.alpha, &guarded.beta] {
-        [&own, &superseded, &good].iter().for_each(|token| assert_secret(cluster, token));
+        [&own_token, &superseded, &good].iter().for_each(|token| assert_not_logged(cluster, token));
     }
     guarded.assert_untouched(64);
 }
@@ -151,16 +163,16 @@ fn rejects_own_superseded_and_used_tokens() {
 /// peering/I-3
 #[test]
 fn acceptor_rejects_token_of_deleted_peering() {
-    let guarded = Guarded::start("orphan-token");
+    let guarded = GuardedCluster::start("orphan-token");
     let orphan = guarded.token("extra").encode();
     guarded.delete("extra");
-    let refused = |token: &str| establish(&guarded.beta, "wrong", token).expect_err("taken");
-    assert!(refused(&orphan).contains(A_NEW_ONE));
+    let rejection = |token: &str| establish(&guarded.beta, "wrong", token).expect_err("taken");
+    assert!(rejection(&orphan).contains(NEW_TOKEN_REQUIRED));
     // The old token is not valid for a new peering of the same name either.
     let next = guarded.token("extra").encode();
-    assert!(refused(&orphan).contains(A_NEW_ONE));
+    assert!(rejection(&orphan).contains(NEW_TOKEN_REQUIRED));
     establish(&guarded.beta, "extra", &next).unwrap();
-    guarded.see_state("extra", "ACTIVE");
+    guarded.wait_for_state("extra", "ACTIVE");
     guarded.assert_untouched(64);
 }
 
@@ -168,25 +180,25 @@ fn acceptor_rejects_token_of_deleted_peering() {
 /// token. peering/T-37, peering/I-5
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lost_secret_exchange_requires_new_token() {
-    let guarded = Guarded::start("lost-exchange");
+    let guarded = GuardedCluster::start("lost-exchange");
     let lost = guarded.token("extra");
     exchange(&lost).await.unwrap();
-    let said = establish(&guarded.beta, "extra", &lost.encode()).unwrap_err();
-    assert!(said.contains("a new peering token must be generated: "), "{said}");
+    let message = establish(&guarded.beta, "extra", &lost.encode()).unwrap_err();
+    assert!(message.contains("a new peering token must be generated: "), "{message}");
     establish(&guarded.beta, "extra", &guarded.token("extra").encode()).unwrap();
-    guarded.see_state("extra", "ACTIVE");
+    guarded.wait_for_state("extra", "ACTIVE");
     guarded.assert_untouched(64);
 }
 
 /// Only one of two dialers with the same token gets a stream secret.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_one_concurrent_exchange_succeeds() {
-    let guarded = Guarded::start("two-exchanges");
+    let guarded = GuardedCluster::start("two-exchanges");
     let token = guarded.token("mallory");
     let (one, two) = tokio::join!(exchange(&token), exchange(&token));
     assert_ne!(one.is_ok(), two.is_ok());
-    let refused = one.err().or_else(|| two.err()).unwrap();
-    assert_eq!(refused.code(), tonic::Code::PermissionDenied, "{refused:?}");
+    let rejection = one.err().or_else(|| two.err()).unwrap();
+    assert_eq!(rejection.code(), tonic::Code::PermissionDenied, "{rejection:?}");
     // A new token works.
     drop(dial(&guarded.token("mallory")).await);
     guarded.assert_untouched(64);

@@ -10,11 +10,11 @@ mod grammar;
 use std::path::Path;
 
 use product_tests::{
-    agent::{Agent, Plan},
-    poll::{self, PATIENCE},
+    agent::{Agent, AgentSpec},
+    poll::{self, WAIT_TIMEOUT},
+    print_notice,
     random::Random,
     scratch::Scratch,
-    tell,
 };
 use serde_json::{Value, json};
 
@@ -50,19 +50,19 @@ struct Servers([Agent; 2]);
 impl Servers {
     fn start(scratch: &Scratch, binary: &Path, name: &str) -> Self {
         Self(["deny", "allow"].map(|default| {
-            let mut plan = Plan::new(binary, &format!("{name}-{default}"), "dc1");
-            plan.more = format!(
+            let mut plan = AgentSpec::new(binary, &format!("{name}-{default}"), "dc1");
+            plan.extra_hcl = format!(
                 "log_level = \"error\"\nacl {{ enabled = true default_policy = \"{default}\" tokens {{ initial_management = \"{MANAGEMENT}\" }} }}"
             );
             let agent = Agent::start(scratch, plan).unwrap();
-            let own_token = format!("/v1/acl/token/self?token={MANAGEMENT}");
-            poll::until(PATIENCE, || agent.ask("GET", &own_token, "")).unwrap();
+            let self_token_path = format!("/v1/acl/token/self?token={MANAGEMENT}");
+            poll::until(WAIT_TIMEOUT, || agent.request_json("GET", &self_token_path, "")).unwrap();
             agent
         }))
     }
 
     /// Creates a policy and returns `true` if both servers accept it.
-    fn accept(&self, name: &str, rules: &str) -> bool {
+    fn try_create_policy(&self, name: &str, rules: &str) -> bool {
         let path = format!("/v1/acl/policy?token={MANAGEMENT}");
         let body = json!({"Name": name, "Rules": rules}).to_string();
         self.0.iter().all(|agent| agent.request("PUT", &path, &body).unwrap().status == 200)
@@ -75,7 +75,7 @@ impl Servers {
         let (path, body) =
             (format!("/v1/acl/token?token={MANAGEMENT}"), json!({"Policies": links}));
         self.0.each_ref().map(|agent| {
-            let token = agent.ask("PUT", &path, &body.to_string()).unwrap();
+            let token = agent.request_json("PUT", &path, &body.to_string()).unwrap();
             let secret = token["SecretID"].as_str().unwrap();
             probes.chunks(MAX_PROBES).map(|probes| authorize(agent, secret, probes)).collect()
         })
@@ -90,35 +90,35 @@ fn authorize(agent: &Agent, secret: &str, probes: &[String]) -> String {
     };
     let body: Value = probes.iter().map(request).collect();
     let path = format!("/v1/internal/acl/authorize?token={secret}");
-    let decisions = agent.ask("POST", &path, &body.to_string()).unwrap();
+    let decisions = agent.request_json("POST", &path, &body.to_string()).unwrap();
     let digit = |decision: &Value| if decision["Allow"] == true { '1' } else { '0' };
     decisions.as_array().unwrap().iter().map(digit).collect()
 }
 
-fn setting(name: &str, default: u64) -> u64 {
+fn env_number(name: &str, default: u64) -> u64 {
     std::env::var(name).map_or(default, |text| text.parse().unwrap())
 }
 
 #[test]
 fn generated_policies_grant_no_more_than_in_consul() {
     let Some(oracle) = std::env::var_os("CONSUL_ORACLE") else {
-        tell("skipped: no oracle");
+        print_notice("skipped: no oracle");
         return;
     };
     let scratch = Scratch::new("acl-policies").unwrap();
     let consul = Servers::start(&scratch, Path::new(&oracle), "oracle");
     let ours = Servers::start(&scratch, &crate::consul(), "ours");
-    let mut random = Random::seeded(setting("ACL_POLICY_SEED", 1));
+    let mut random = Random::seeded(env_number("ACL_POLICY_SEED", 1));
     let probes = probes();
     let mut recording = format!("{}\n", json!(probes));
     let mut failures = Vec::new();
-    for case in 0..setting("ACL_POLICY_CASES", 500) {
+    for case in 0..env_number("ACL_POLICY_CASES", 500) {
         let (mut names, mut accepted, mut rejected) = (Vec::new(), Vec::new(), Vec::new());
         let mut is_comparable = true;
         for number in 0..=random.below(3) {
             let (name, text) = (format!("p{case}-{number}"), grammar::policy(&mut random));
-            let is_accepted_here = ours.accept(&name, &text);
-            if consul.accept(&name, &text) {
+            let is_accepted_here = ours.try_create_policy(&name, &text);
+            if consul.try_create_policy(&name, &text) {
                 // Namespace and partition blocks are not comparable because Consul CE ignores them.
                 is_comparable &=
                     is_accepted_here && !text.contains("namespace") && !text.contains("partition");
@@ -132,15 +132,15 @@ fn generated_policies_grant_no_more_than_in_consul() {
                 rejected.push(text);
             }
         }
-        let theirs = consul.decide(&names, &probes);
+        let expected = consul.decide(&names, &probes);
         if is_comparable {
-            let (own, theirs) = (ours.decide(&names, &probes).concat(), theirs.concat());
-            let mut digits = own.chars().zip(theirs.chars()).zip(probes.iter().cycle());
+            let (actual, expected) = (ours.decide(&names, &probes).concat(), expected.concat());
+            let mut digits = actual.chars().zip(expected.chars()).zip(probes.iter().cycle());
             if let Some((_, probe)) = digits.find(|(digits, _)| *digits == ('1', '0')) {
                 failures.push(format!("{probe} is allowed only here: {accepted:?}"));
             }
         }
-        let [deny, allow] = theirs;
+        let [deny, allow] = expected;
         let line =
             json!({"accepted": accepted, "rejected": rejected, "deny": deny, "allow": allow});
         recording.push_str(&format!("{line}\n"));
@@ -154,23 +154,23 @@ fn generated_policies_grant_no_more_than_in_consul() {
 #[test]
 fn policy_typo_is_reported_by_cli_and_at_startup() {
     let scratch = Scratch::new("acl-warnings").unwrap();
-    let mut plan = Plan::new(&crate::consul(), "warned", "dc1");
-    plan.more =
+    let mut plan = AgentSpec::new(&crate::consul(), "warned", "dc1");
+    plan.extra_hcl =
         format!("acl {{ enabled = true tokens {{ initial_management = \"{MANAGEMENT}\" }} }}");
     let agent = Agent::start(&scratch, plan).unwrap();
-    let own_token = format!("/v1/acl/token/self?token={MANAGEMENT}");
-    poll::until(PATIENCE, || agent.ask("GET", &own_token, "")).unwrap();
+    let self_token_path = format!("/v1/acl/token/self?token={MANAGEMENT}");
+    poll::until(WAIT_TIMEOUT, || agent.request_json("GET", &self_token_path, "")).unwrap();
     let warning = "At 1:1: unknown rule \"peerings\" has no effect; did you mean peering?";
     let rules = ["-rules", "peerings = \"deny\""];
-    for (verb, more) in [("create", &rules[..]), ("update", &[]), ("read", &[])] {
+    for (verb, extra_args) in [("create", &rules[..]), ("update", &[]), ("read", &[])] {
         let command = ["acl", "policy", verb, "-name", "typo", "-token", MANAGEMENT];
-        let output = agent.cli(&[&command[..], more].concat()).unwrap();
+        let output = agent.cli(&[&command[..], extra_args].concat()).unwrap();
         assert!(output.status.success(), "{output:?}");
         assert_eq!(String::from_utf8_lossy(&output.stderr), format!("Warning: {warning}\n"));
     }
     let agent = agent.kill_and_launch().unwrap();
     let line = format!("ACL check: the policy \"typo\": {warning}");
-    poll::until(PATIENCE, || {
+    poll::until(WAIT_TIMEOUT, || {
         let log = agent.process.log();
         if log.contains(&line) { Ok(()) } else { Err(log) }
     })

@@ -1,8 +1,8 @@
 //! Cross-cluster service calls through both sidecars to a real backend. A denied call must never
 //! reach the backend.
 
-mod crowd;
 mod default_deny;
+mod idle_connections;
 mod killed;
 mod new_roots;
 mod permission;
@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use product_tests::agent;
 use product_tests::peers::{self, Cluster};
-use product_tests::poll::{self, PATIENCE};
+use product_tests::poll::{self, WAIT_TIMEOUT};
 use product_tests::ports;
 use product_tests::process::Process;
 use product_tests::scratch::Scratch;
@@ -53,12 +53,12 @@ impl Backend {
 }
 
 /// Sends a payload and asserts that it is echoed.
-fn echo(stream: &mut TcpStream, word: &[u8]) -> std::io::Result<()> {
-    stream.set_read_timeout(Some(PATIENCE))?;
-    stream.write_all(word)?;
-    let mut answer = vec![0; word.len()];
-    stream.read_exact(&mut answer)?;
-    assert_eq!(answer, word);
+fn echo(stream: &mut TcpStream, payload: &[u8]) -> std::io::Result<()> {
+    stream.set_read_timeout(Some(WAIT_TIMEOUT))?;
+    stream.write_all(payload)?;
+    let mut response = vec![0; payload.len()];
+    stream.read_exact(&mut response)?;
+    assert_eq!(response, payload);
     Ok(())
 }
 
@@ -68,10 +68,10 @@ fn call(port: u16) -> std::io::Result<TcpStream> {
     Ok(stream)
 }
 
-fn register(cluster: &Cluster, service: &str, port: u16, public: u16, proxy: &Value) {
-    let sidecar = json!({"Port": public, "Proxy": proxy});
+fn register(cluster: &Cluster, service: &str, port: u16, public_port: u16, proxy: &Value) {
+    let sidecar = json!({"Port": public_port, "Proxy": proxy});
     let service = json!({"Name": service, "Port": port, "Connect": {"SidecarService": sidecar}});
-    cluster.ask("PUT", "/v1/agent/service/register", &service.to_string());
+    cluster.request_json("PUT", "/v1/agent/service/register", &service.to_string());
 }
 
 fn proxy(scratch: &Scratch, cluster: &Cluster, service: &str) -> Process {
@@ -83,48 +83,54 @@ fn proxy(scratch: &Scratch, cluster: &Cluster, service: &str) -> Process {
 
 /// Two peered clusters in which `web` on beta has `db` on alpha as an upstream. No intention allows
 /// the call yet.
-struct Calls {
+struct MeshFixture {
     alpha: Cluster,
     beta: Cluster,
     backend: Backend,
     /// Local port of `web`'s upstream listener for `db`.
-    local: u16,
+    upstream_port: u16,
     /// Public port of `db`'s sidecar.
-    public: u16,
+    public_port: u16,
     /// The sidecars of `db` and `web`, in that order.
     proxies: [Process; 2],
     scratch: Scratch,
 }
 
-impl Calls {
+impl MeshFixture {
     fn start(purpose: &str) -> Self {
         let scratch = Scratch::new(purpose).unwrap();
         let alpha = Cluster::start(&scratch, &consul(), "alpha", "west");
         let beta = Cluster::start(&scratch, &consul(), "beta", "east");
         peers::connect(&alpha, &beta);
-        let (backend, local, public) = (Backend::start(), ports::one(), ports::one());
-        register(&alpha, "db", backend.port, public, &json!({}));
-        let upstream =
-            json!({"DestinationName": "db", "DestinationPeer": "east", "LocalBindPort": local});
-        register(&beta, "web", ports::one(), ports::one(), &json!({"Upstreams": [upstream]}));
+        let (backend, upstream_port, public_port) =
+            (Backend::start(), ports::free_port(), ports::free_port());
+        register(&alpha, "db", backend.port, public_port, &json!({}));
+        let upstream = json!({"DestinationName": "db", "DestinationPeer": "east", "LocalBindPort": upstream_port});
+        register(
+            &beta,
+            "web",
+            ports::free_port(),
+            ports::free_port(),
+            &json!({"Upstreams": [upstream]}),
+        );
         let proxies = [proxy(&scratch, &alpha, "db"), proxy(&scratch, &beta, "web")];
         alpha.export(&["db"]);
         let plan = "/v1/agent/connect/plan/web-sidecar-proxy";
-        beta.see(plan, "the upstream has endpoints", |plan| {
+        beta.wait_for(plan, "the upstream has endpoints", |plan| {
             plan["Upstreams"][0]["Callees"][0]["Endpoints"].is_array()
         });
-        Self { alpha, beta, backend, local, public, proxies, scratch }
+        Self { alpha, beta, backend, upstream_port, public_port, proxies, scratch }
     }
 
     fn allow(&self) {
         let entry = json!({"Kind": "service-intentions", "Name": "db",
             "Sources": [{"Name": "web", "Peer": "west", "Action": "allow"}]});
-        self.alpha.ask("PUT", "/v1/config", &entry.to_string());
+        self.alpha.request_json("PUT", "/v1/config", &entry.to_string());
     }
 
     /// Retries until a call succeeds and returns its connection.
-    fn first_answer(&self) -> TcpStream {
-        poll::until(PATIENCE, || call(self.local))
+    fn first_successful_call(&self) -> TcpStream {
+        poll::until(WAIT_TIMEOUT, || call(self.upstream_port))
             .unwrap_or_else(|error| panic!("{error}\n{}", self.logs()))
     }
 

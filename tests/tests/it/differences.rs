@@ -1,8 +1,8 @@
 //! End-to-end tests of the intentional differences from Consul listed in
 //! docs/reference/differences.md.
 
-use product_tests::agent::{self, Agent, Plan};
-use product_tests::poll::PATIENCE;
+use product_tests::agent::{self, Agent, AgentSpec};
+use product_tests::poll::WAIT_TIMEOUT;
 use product_tests::scratch::Scratch;
 use serde_json::json;
 
@@ -38,15 +38,15 @@ fn serves_imported_data_with_failing_state_while_peer_is_down() {
     connect(&exporter, &importer);
     exporter.register("backend", 9001);
     exporter.export(&["backend"]);
-    importer.see_imported("backend", "passing");
-    importer.see_synced();
+    importer.wait_for_imported("backend", "passing");
+    importer.expect_synced();
     let path = "/v1/health/service/backend?peer=to-alpha";
     let before = importer.agent.request("GET", path, "").unwrap();
     assert_eq!(before.header("X-Consul-Peer-State"), Some("ACTIVE"));
     assert_eq!(before.header("X-Consul-Peer-Freshness"), Some("verified"));
 
     exporter.agent.process.kill().unwrap();
-    importer.see_state("FAILING");
+    importer.wait_for_state("FAILING");
     let after = importer.agent.request("GET", path, "").unwrap();
     assert_eq!(after.header("X-Consul-Peer-State"), Some("FAILING"));
     assert_eq!(after.json()[0]["Service"]["Service"], "backend");
@@ -55,8 +55,8 @@ fn serves_imported_data_with_failing_state_while_peer_is_down() {
 #[test]
 fn unimplemented_config_keys_only_warn() {
     let scratch = Scratch::new("later-keys").unwrap();
-    let mut plan = Plan::new(&consul(), "later", "dc1");
-    plan.more = "raft_trailing_logs = 3".to_owned();
+    let mut plan = AgentSpec::new(&consul(), "later", "dc1");
+    plan.extra_hcl = "raft_trailing_logs = 3".to_owned();
     let agent = Agent::start(&scratch, plan).unwrap();
     let log = agent.process.log();
     assert!(
@@ -68,10 +68,10 @@ fn unimplemented_config_keys_only_warn() {
 #[test]
 fn rejects_unimplemented_security_settings() {
     let scratch = Scratch::new("protection").unwrap();
-    let mut plan = Plan::new(&consul(), "auto", "dc1");
-    plan.more = "auto_encrypt { allow_tls = true }".to_owned();
+    let mut plan = AgentSpec::new(&consul(), "auto", "dc1");
+    plan.extra_hcl = "auto_encrypt { allow_tls = true }".to_owned();
     let mut agent = Agent::launch(&scratch, plan).unwrap();
-    let status = agent.process.wait(PATIENCE).unwrap();
+    let status = agent.process.wait(WAIT_TIMEOUT).unwrap();
     let log = agent.process.log();
     assert!(!status.success() && log.contains("auto_encrypt"), "{log}");
 }
@@ -79,10 +79,10 @@ fn rejects_unimplemented_security_settings() {
 #[test]
 fn stores_gossip_key_and_warns_that_gossip_is_unused() {
     let scratch = Scratch::new("gossip").unwrap();
-    let mut plan = Plan::new(&consul(), "gossip", "dc1");
-    plan.more = "encrypt = \"pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvDwy7Cu5s=\"".to_owned();
+    let mut plan = AgentSpec::new(&consul(), "gossip", "dc1");
+    plan.extra_hcl = "encrypt = \"pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvDwy7Cu5s=\"".to_owned();
     let agent = Agent::start(&scratch, plan).unwrap();
-    let keys = agent.ask("GET", "/v1/operator/keyring", "").unwrap();
+    let keys = agent.request_json("GET", "/v1/operator/keyring", "").unwrap();
     assert_eq!(keys[0]["NumNodes"], 1);
     let log = agent.process.log();
     assert!(
@@ -95,7 +95,7 @@ fn stores_gossip_key_and_warns_that_gossip_is_unused() {
 #[test]
 fn dev_mode_keeps_everything_in_memory() {
     let scratch = Scratch::new("dev").unwrap();
-    let plan = Plan::new(&consul(), "dev", "dc1");
+    let plan = AgentSpec::new(&consul(), "dev", "dc1");
     let home = scratch.path("home");
     std::fs::create_dir(&home).unwrap();
     let mut command = agent::consul(&plan.binary);
@@ -127,17 +127,17 @@ fn dev_mode_keeps_everything_in_memory() {
     let process = scratch.spawn("dev", command).unwrap();
     let mut agent = Agent::attach(&scratch, plan, process);
     agent.wait_for_leader().unwrap();
-    assert_eq!(agent.ask("PUT", "/v1/kv/a", "b"), Ok(json!(true)));
+    assert_eq!(agent.request_json("PUT", "/v1/kv/a", "b"), Ok(json!(true)));
     // Dev mode enables peering.
-    assert_eq!(agent.ask("GET", "/v1/peerings", ""), Ok(json!([])));
+    assert_eq!(agent.request_json("GET", "/v1/peerings", ""), Ok(json!([])));
     assert_eq!(std::fs::read_dir(&home).unwrap().count(), 0, "dev mode wrote to disk");
 }
 
 #[test]
 fn malformed_acl_ids_and_a_missing_service_name_are_client_errors() {
     let scratch = Scratch::new("client-errors").unwrap();
-    let mut plan = Plan::new(&consul(), "alpha", "dc1");
-    plan.more = r#"acl { enabled = true tokens { initial_management = "root" } }"#.to_owned();
+    let mut plan = AgentSpec::new(&consul(), "alpha", "dc1");
+    plan.extra_hcl = r#"acl { enabled = true tokens { initial_management = "root" } }"#.to_owned();
     let mut agent = Agent::start(&scratch, plan).unwrap();
     agent.token = Some("root".to_owned());
     for kind in ["policy", "role", "binding-rule"] {

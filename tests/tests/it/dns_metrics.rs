@@ -2,22 +2,22 @@
 
 use std::net::UdpSocket;
 
-use product_tests::agent::{Agent, Plan};
+use product_tests::agent::{Agent, AgentSpec};
 use product_tests::binary::{self, Build};
-use product_tests::poll::PATIENCE;
+use product_tests::poll::WAIT_TIMEOUT;
 use product_tests::ports;
 use product_tests::scratch::Scratch;
 
 #[test]
 fn forward_and_reverse_queries_are_counted() {
     let scratch = Scratch::new("dns-metrics").unwrap();
-    let mut plan = Plan::new(&binary::path(Build::Plain).unwrap(), "n", "dc1");
-    let port = ports::one();
+    let mut plan = AgentSpec::new(&binary::path(Build::Plain).unwrap(), "n", "dc1");
+    let port = ports::free_port();
     plan.dns = Some(port);
-    plan.more = "telemetry { prometheus_retention_time = \"1m\" }".to_owned();
-    let agent = Agent::start(&scratch, plan).unwrap_or_else(|why| panic!("{why}"));
+    plan.extra_hcl = "telemetry { prometheus_retention_time = \"1m\" }".to_owned();
+    let agent = Agent::start(&scratch, plan).unwrap_or_else(|error| panic!("{error}"));
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
-    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    socket.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
     for (name, kind) in [
         ("web.service.consul", 1),
         ("n.node.consul", 1),

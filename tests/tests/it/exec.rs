@@ -2,19 +2,19 @@
 
 use std::process::Output;
 
-use product_tests::agent::{Agent, Plan};
+use product_tests::agent::{Agent, AgentSpec};
 use product_tests::scratch::Scratch;
 
 use crate::consul;
 
-fn start(scratch: &Scratch, name: &str, more: &str) -> Agent {
-    let mut plan = Plan::new(&consul(), name, "dc1");
-    plan.more = more.to_owned();
+fn start(scratch: &Scratch, name: &str, extra_hcl: &str) -> Agent {
+    let mut plan = AgentSpec::new(&consul(), name, "dc1");
+    plan.extra_hcl = extra_hcl.to_owned();
     Agent::start(scratch, plan).unwrap()
 }
 
-fn exec(agent: &Agent, words: &[&str]) -> Output {
-    agent.cli(&[&["exec", "-wait-repl=1ms"], words].concat()).unwrap()
+fn exec(agent: &Agent, args: &[&str]) -> Output {
+    agent.cli(&[&["exec", "-wait-repl=1ms"], args].concat()).unwrap()
 }
 
 #[test]
@@ -26,25 +26,28 @@ fn runs_command_when_enabled_and_cleans_up() {
     let expected = "    willing: one\n    willing: two\n==> willing: finished with exit code 3\n\
                     1 / 1 node(s) completed / acknowledged\n";
     assert_eq!((output.status.code(), &*printed), (Some(2), expected), "{output:?}");
-    let words = exec(&agent, &["-shell=false", "echo", "a  b"]);
-    assert!(String::from_utf8_lossy(&words.stdout).contains("willing: a  b\n"), "{words:?}");
-    let elsewhere = exec(&agent, &["-node=^other$", "-wait=100ms", "true"]);
-    let nobody = "0 / 0 node(s) completed / acknowledged\n";
-    assert_eq!(String::from_utf8_lossy(&elsewhere.stdout), nobody);
+    let no_shell = exec(&agent, &["-shell=false", "echo", "a  b"]);
+    assert!(String::from_utf8_lossy(&no_shell.stdout).contains("willing: a  b\n"), "{no_shell:?}");
+    let filtered = exec(&agent, &["-node=^other$", "-wait=100ms", "true"]);
+    let no_nodes = "0 / 0 node(s) completed / acknowledged\n";
+    assert_eq!(String::from_utf8_lossy(&filtered.stdout), no_nodes);
     assert_eq!(agent.request("GET", "/v1/kv/_rexec?recurse", "").unwrap().status, 404);
-    assert_eq!(agent.ask("GET", "/v1/session/list", "").unwrap().as_array().map(Vec::len), Some(0));
+    assert_eq!(
+        agent.request_json("GET", "/v1/session/list", "").unwrap().as_array().map(Vec::len),
+        Some(0)
+    );
 }
 
 #[test]
 fn remote_exec_is_disabled_by_default() {
     let scratch = Scratch::new("no-exec").unwrap();
     let agent = start(&scratch, "unwilling", "");
-    let witness = scratch.path("witness");
-    let touch = format!("touch {}", witness.display());
+    let marker = scratch.path("witness");
+    let touch = format!("touch {}", marker.display());
     let output = exec(&agent, &["-wait=300ms", &touch]);
-    let nobody = "0 / 0 node(s) completed / acknowledged\n";
-    assert_eq!(String::from_utf8_lossy(&output.stdout), nobody);
+    let no_nodes = "0 / 0 node(s) completed / acknowledged\n";
+    assert_eq!(String::from_utf8_lossy(&output.stdout), no_nodes);
     assert!(String::from_utf8_lossy(&output.stderr).contains("disable_remote_exec"), "{output:?}");
-    assert!(!witness.exists());
+    assert!(!marker.exists());
     assert!(agent.process.log().contains("ignoring remote exec event, disabled."));
 }

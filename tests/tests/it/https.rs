@@ -6,8 +6,8 @@ use std::net::{Ipv4Addr, TcpStream};
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
-use product_tests::agent::{self, Agent, Plan};
-use product_tests::poll::{self, PATIENCE};
+use product_tests::agent::{self, Agent, AgentSpec};
+use product_tests::poll::{self, WAIT_TIMEOUT};
 use product_tests::scratch::Scratch;
 use product_tests::{curl, ports};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
@@ -15,7 +15,7 @@ use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, 
 use crate::consul;
 
 /// `curl`'s exit code for a certificate from an untrusted CA.
-const UNTRUSTED: i32 = 60;
+const CURL_UNTRUSTED_CERT: i32 = 60;
 
 /// A test CA whose certificate is written to `NAME-ca.pem`.
 struct Authority {
@@ -49,10 +49,10 @@ impl Authority {
 }
 
 /// Returns an agent spec with HTTPS enabled and `https` added to `tls.https`, and the HTTPS port.
-fn plan(node: &str, https: &str) -> (Plan, u16) {
-    let port = ports::one();
-    let mut plan = Plan::new(&consul(), node, "dc1");
-    plan.more = format!(
+fn plan(node: &str, https: &str) -> (AgentSpec, u16) {
+    let port = ports::free_port();
+    let mut plan = AgentSpec::new(&consul(), node, "dc1");
+    plan.extra_hcl = format!(
         "ports {{ https = {port} }}
          limits {{ https_handshake_timeout = \"10s\" }}
          tls {{ https {{ cert_file = \"server.pem\" key_file = \"server-key.pem\" {https} }} }}"
@@ -61,24 +61,24 @@ fn plan(node: &str, https: &str) -> (Plan, u16) {
 }
 
 /// Runs `consul ARGS` over HTTPS.
-fn by_https(scratch: &Scratch, port: u16, args: &[&str]) -> Output {
+fn cli_over_https(scratch: &Scratch, port: u16, args: &[&str]) -> Output {
     let mut command = agent::consul(&consul());
     command.args(args).env("CONSUL_HTTP_ADDR", format!("127.0.0.1:{port}"));
-    command.env("CONSUL_HTTP_SSL", "true").current_dir(scratch.folder()).stdin(Stdio::null());
+    command.env("CONSUL_HTTP_SSL", "true").current_dir(scratch.dir()).stdin(Stdio::null());
     command.output().unwrap()
 }
 
 /// Builds a `curl` command for a path under `/v1`.
-fn curl(folder: &Path, port: u16, path: &str, args: &[&str]) -> Command {
+fn curl(dir: &Path, port: u16, path: &str, args: &[&str]) -> Command {
     let mut command = Command::new("curl");
     command.args(["--silent", "--show-error", "--max-time", "600"]).args(args);
     command.arg(format!("https://localhost:{port}/v1/{path}"));
-    command.current_dir(folder).stdin(Stdio::null()).stdout(Stdio::piped());
+    command.current_dir(dir).stdin(Stdio::null()).stdout(Stdio::piped());
     command
 }
 
 fn curl_code(scratch: &Scratch, port: u16, args: &[&str]) -> Option<i32> {
-    curl(scratch.folder(), port, "status/leader", args).output().unwrap().status.code()
+    curl(scratch.dir(), port, "status/leader", args).output().unwrap().status.code()
 }
 
 fn stdout(output: &Output) -> String {
@@ -97,25 +97,25 @@ fn serves_https_to_clients_that_trust_the_ca() {
     let agent = Agent::start(&scratch, plan).unwrap();
 
     let put = ["kv", "put", "-ca-file=operator-ca.pem", "greeting", "hello"];
-    stdout(&by_https(&scratch, port, &put));
+    stdout(&cli_over_https(&scratch, port, &put));
     let get = ["kv", "get", "-ca-file=operator-ca.pem", "greeting"];
-    assert_eq!(stdout(&by_https(&scratch, port, &get)), "hello");
+    assert_eq!(stdout(&cli_over_https(&scratch, port, &get)), "hello");
     assert_eq!(stdout(&agent.cli(&["kv", "get", "greeting"]).unwrap()), "hello");
     let get = ["kv", "get", "-ca-file=other-ca.pem", "greeting"];
-    let refused = by_https(&scratch, port, &get);
-    assert!(String::from_utf8_lossy(&refused.stderr).contains("certificate"), "{refused:?}");
-    assert!(!refused.status.success());
+    let rejected = cli_over_https(&scratch, port, &get);
+    assert!(String::from_utf8_lossy(&rejected.stderr).contains("certificate"), "{rejected:?}");
+    assert!(!rejected.status.success());
 
     for (option, version) in [("--http1.1", "1.1"), ("--http2", "2")] {
         let args = ["--cacert", "operator-ca.pem", option, "--write-out", " %{http_version}"];
-        let answer = curl(scratch.folder(), port, "kv/greeting?raw", &args).output().unwrap();
-        assert_eq!(stdout(&answer), format!("hello {version}"));
+        let response = curl(scratch.dir(), port, "kv/greeting?raw", &args).output().unwrap();
+        assert_eq!(stdout(&response), format!("hello {version}"));
     }
-    assert_eq!(curl_code(&scratch, port, &["--cacert", "other-ca.pem"]), Some(UNTRUSTED));
+    assert_eq!(curl_code(&scratch, port, &["--cacert", "other-ca.pem"]), Some(CURL_UNTRUSTED_CERT));
 
     // A connection that never starts a handshake is closed.
     let mut silent = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
-    silent.set_read_timeout(Some(PATIENCE)).unwrap();
+    silent.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
     assert_eq!(silent.read(&mut [0; 16]).unwrap(), 0);
 }
 
@@ -130,7 +130,7 @@ fn verify_incoming_requires_client_certificate() {
     operator.issue(&scratch, "late", true);
     other.issue(&scratch, "stranger", false);
     let (mut plan, port) = plan("mutual", "ca_file = \"operator-ca.pem\" verify_incoming = true");
-    plan.more.push_str(
+    plan.extra_hcl.push_str(
         "\ntls { grpc { ca_file = \"operator-ca.pem\" cert_file = \"server.pem\"
          key_file = \"server-key.pem\" verify_incoming = true } }",
     );
@@ -147,18 +147,22 @@ fn verify_incoming_requires_client_certificate() {
         }
         args.push("greeting".to_owned());
         let args: Vec<&str> = args.iter().map(String::as_str).collect();
-        by_https(&scratch, port, &args)
+        cli_over_https(&scratch, port, &args)
     };
     assert_eq!(stdout(&get(Some("client"))), "hello");
-    for shown in [None, Some("stranger"), Some("late")] {
-        assert!(!get(shown).status.success(), "{shown:?} was accepted");
+    for client_cert in [None, Some("stranger"), Some("late")] {
+        assert!(!get(client_cert).status.success(), "{client_cert:?} was accepted");
     }
-    let trusting = ["--cacert", "operator-ca.pem"];
-    let knowing = [&trusting[..], &["--cert", "client.pem", "--key", "client-key.pem"]].concat();
+    let ca_only = ["--cacert", "operator-ca.pem"];
+    let with_client_cert =
+        [&ca_only[..], &["--cert", "client.pem", "--key", "client-key.pem"]].concat();
     for port in [port, grpc_tls] {
-        assert_eq!(curl_code(&scratch, port, &knowing), Some(0), "{port}");
-        let code = curl_code(&scratch, port, &trusting);
-        assert!(code.is_some_and(|code| code != 0 && code != UNTRUSTED), "{port}: {code:?}");
+        assert_eq!(curl_code(&scratch, port, &with_client_cert), Some(0), "{port}");
+        let code = curl_code(&scratch, port, &ca_only);
+        assert!(
+            code.is_some_and(|code| code != 0 && code != CURL_UNTRUSTED_CERT),
+            "{port}: {code:?}"
+        );
     }
 }
 
@@ -176,28 +180,28 @@ fn reload_rotates_certificates_without_dropping_connections() {
     let index = agent.request("GET", "/v1/kv/a", "").unwrap();
     let index = index.header("X-Consul-Index").unwrap();
     let blocked = format!("kv/a?raw&wait=9m&index={index}");
-    let mut waiting = curl(scratch.folder(), port, &blocked, &["--cacert", "first-ca.pem", "-v"])
+    let mut waiting = curl(scratch.dir(), port, &blocked, &["--cacert", "first-ca.pem", "-v"])
         .stderr(Stdio::piped())
         .spawn()
         .unwrap();
     // Wait until the blocking query has connected with the first certificate.
-    let said = waiting.stderr.take().unwrap();
-    let mut said = BufReader::new(said).lines().map_while(Result::ok);
-    assert!(said.any(|line| line.contains("GET")), "the request was never sent");
+    let output = waiting.stderr.take().unwrap();
+    let mut output = BufReader::new(output).lines().map_while(Result::ok);
+    assert!(output.any(|line| line.contains("GET")), "the request was never sent");
 
     authorities[1].issue(&scratch, "server", false);
     stdout(&agent.cli(&["reload"]).unwrap());
-    assert_eq!((trusts("first"), trusts("second")), (Some(UNTRUSTED), Some(0)));
+    assert_eq!((trusts("first"), trusts("second")), (Some(CURL_UNTRUSTED_CERT), Some(0)));
 
     // An invalid key pair is rejected, and the old one stays in use.
     scratch.write("server-key.pem", "no key").unwrap();
-    let refused = agent.cli(&["reload"]).unwrap();
-    assert!(String::from_utf8_lossy(&refused.stderr).contains("server-key.pem"), "{refused:?}");
+    let rejected = agent.cli(&["reload"]).unwrap();
+    assert!(String::from_utf8_lossy(&rejected.stderr).contains("server-key.pem"), "{rejected:?}");
     assert_eq!(trusts("second"), Some(0));
 
     authorities[2].issue(&scratch, "server", false);
     agent.process.signal("HUP").unwrap();
-    poll::until(PATIENCE, || {
+    poll::until(WAIT_TIMEOUT, || {
         if trusts("third") == Some(0) {
             Ok(())
         } else {
@@ -207,7 +211,7 @@ fn reload_rotates_certificates_without_dropping_connections() {
     .unwrap();
     stdout(&agent.cli(&["kv", "put", "a", "still here"]).unwrap());
     assert_eq!(stdout(&waiting.wait_with_output().unwrap()), "still here");
-    drop(said);
+    drop(output);
 }
 
 #[test]
@@ -215,25 +219,25 @@ fn reports_unusable_certificate_files_in_one_line() {
     let scratch = Scratch::new("tls-files").unwrap();
     let operator = Authority::new(&scratch, "operator");
     let pair = |file: &str| operator.issue(&scratch, file, false);
-    let refused = |node: &str| {
+    let rejected = |node: &str| {
         let mut agent = Agent::launch(&scratch, plan(node, "").0).unwrap();
-        let status = agent.process.wait(PATIENCE).unwrap_or_else(|why| panic!("{why}"));
+        let status = agent.process.wait(WAIT_TIMEOUT).unwrap_or_else(|error| panic!("{error}"));
         assert!(!status.success());
         agent.process.log()
     };
     let line = "==> Error starting agent: tls.https.";
-    let said = refused("missing");
+    let output = rejected("missing");
     let missing = format!("{line}cert_file: server.pem: cannot be read: No such file");
-    assert!(said.lines().any(|said| said.starts_with(&missing)), "{said}");
+    assert!(output.lines().any(|output| output.starts_with(&missing)), "{output}");
 
     pair("server");
     pair("another");
     std::fs::copy(scratch.path("another-key.pem"), scratch.path("server-key.pem")).unwrap();
-    let said = refused("mismatch");
+    let output = rejected("mismatch");
     let mismatch = format!(
         "{line}key_file: server-key.pem: the private key does not belong to the certificate in server.pem"
     );
-    assert!(said.lines().any(|said| said == mismatch), "{said}");
+    assert!(output.lines().any(|output| output == mismatch), "{output}");
 
     operator.issue(&scratch, "server", true);
     let agent = Agent::start(&scratch, plan("expired", "").0).unwrap();
@@ -246,18 +250,18 @@ fn reports_unusable_certificate_files_in_one_line() {
 fn falls_back_to_cluster_certificate_with_warning() {
     curl::require().unwrap();
     let scratch = Scratch::new("own-certificate").unwrap();
-    let mut plan = Plan::new(&consul(), "own", "dc1");
-    let port = ports::one();
-    plan.more = format!("ports {{ https = {port} }}");
+    let mut plan = AgentSpec::new(&consul(), "own", "dc1");
+    let port = ports::free_port();
+    plan.extra_hcl = format!("ports {{ https = {port} }}");
     let agent = Agent::start(&scratch, plan).unwrap();
     let log = agent.process.log();
     assert!(log.contains("the HTTPS API is using the cluster's internal certificate"), "{log}");
-    poll::until(PATIENCE, || match curl_code(&scratch, port, &["--insecure"]) {
+    poll::until(WAIT_TIMEOUT, || match curl_code(&scratch, port, &["--insecure"]) {
         Some(0) => Ok(()),
         code => Err(code),
     })
     .unwrap();
-    assert_eq!(curl_code(&scratch, port, &[]), Some(UNTRUSTED));
+    assert_eq!(curl_code(&scratch, port, &[]), Some(CURL_UNTRUSTED_CERT));
 }
 
 #[test]
@@ -267,11 +271,11 @@ fn accepts_unescaped_quotes_in_url_over_http1_and_http2() {
     authority.issue(&scratch, "server", false);
     let (plan, port) = plan("quotes", "");
     let agent = Agent::start(&scratch, plan).unwrap();
-    agent.ask("PUT", "/v1/agent/service/register", r#"{"Name": "web"}"#).unwrap();
-    for spoken in ["--http1.1", "--http2"] {
+    agent.request_json("PUT", "/v1/agent/service/register", r#"{"Name": "web"}"#).unwrap();
+    for http_version in ["--http1.1", "--http2"] {
         let path = "agent/services?filter=Service==\"web\"";
-        let args = ["--cacert", "own-ca.pem", spoken];
-        let output = curl(scratch.folder(), port, path, &args).output().unwrap();
+        let args = ["--cacert", "own-ca.pem", http_version];
+        let output = curl(scratch.dir(), port, path, &args).output().unwrap();
         let body = String::from_utf8_lossy(&output.stdout);
         assert!(output.status.success() && body.contains("\"Service\":\"web\""), "{output:?}");
     }

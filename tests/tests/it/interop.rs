@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 
 use product_tests::scratch::Scratch;
-use product_tests::{log, tell};
+use product_tests::{log, print_notice};
 
 use crate::consul;
 use crate::peers::Cluster;
@@ -43,7 +43,7 @@ mod writer;
 
 /// The binary that a cluster runs: ours or the Consul oracle.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Maker {
+enum Implementation {
     Ours,
     Oracle,
 }
@@ -51,37 +51,37 @@ enum Maker {
 /// The implementation on each side of a peering.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Pair {
-    generator: Maker,
-    dialer: Maker,
+    acceptor: Implementation,
+    dialer: Implementation,
 }
 
 impl Pair {
-    const OURS: Self = Self { generator: Maker::Ours, dialer: Maker::Ours };
-    const WE_DIAL: Self = Self { generator: Maker::Oracle, dialer: Maker::Ours };
-    const THEY_DIAL: Self = Self { generator: Maker::Ours, dialer: Maker::Oracle };
+    const OURS: Self = Self { acceptor: Implementation::Ours, dialer: Implementation::Ours };
+    const WE_DIAL: Self = Self { acceptor: Implementation::Oracle, dialer: Implementation::Ours };
+    const THEY_DIAL: Self = Self { acceptor: Implementation::Ours, dialer: Implementation::Oracle };
 
     /// Starts both clusters, not yet peered. Prints a notice and returns `None` if the oracle is
     /// needed but not configured.
     fn start(self, purpose: &str) -> Option<Clusters> {
-        let generator = self.generator.binary()?;
+        let acceptor = self.acceptor.binary()?;
         let dialer = self.dialer.binary()?;
         let scratch = Scratch::new(purpose).unwrap();
         Some(Clusters {
             pair: self,
-            generator: Cluster::start(&scratch, &generator, "alpha", "to-beta"),
+            acceptor: Cluster::start(&scratch, &acceptor, "alpha", "to-beta"),
             dialer: Cluster::start(&scratch, &dialer, "beta", "to-alpha"),
         })
     }
 }
 
-impl Maker {
+impl Implementation {
     fn binary(self) -> Option<PathBuf> {
         if self == Self::Ours {
             return Some(consul());
         }
         let oracle = std::env::var_os("CONSUL_ORACLE").map(PathBuf::from);
         if oracle.is_none() {
-            tell("skipped: no oracle");
+            print_notice("skipped: no oracle");
         }
         oracle
     }
@@ -91,30 +91,32 @@ impl Maker {
 #[derive(Debug)]
 struct Clusters {
     pair: Pair,
-    generator: Cluster,
+    acceptor: Cluster,
     dialer: Cluster,
 }
 
 impl Clusters {
     /// Peers the two clusters.
     fn connect(&self) {
-        crate::peers::connect_in_the_end(&self.generator, &self.dialer);
+        crate::peers::connect_with_retry(&self.acceptor, &self.dialer);
     }
 
     /// Returns the (exporter, importer) pair for each direction.
     fn both_ways(&self) -> [(&Cluster, &Cluster); 2] {
-        [(&self.generator, &self.dialer), (&self.dialer, &self.generator)]
+        [(&self.acceptor, &self.dialer), (&self.dialer, &self.acceptor)]
     }
 
     /// Returns each cluster that runs our binary, with its peer.
-    fn of_ours(&self) -> Vec<(&Cluster, &Cluster)> {
-        let makers = [self.pair.generator, self.pair.dialer];
-        let both = self.both_ways().into_iter().zip(makers);
-        both.filter(|(_, maker)| *maker == Maker::Ours).map(|(sides, _)| sides).collect()
+    fn our_sides(&self) -> Vec<(&Cluster, &Cluster)> {
+        let implementations = [self.pair.acceptor, self.pair.dialer];
+        let both = self.both_ways().into_iter().zip(implementations);
+        both.filter(|(_, implementation)| *implementation == Implementation::Ours)
+            .map(|(sides, _)| sides)
+            .collect()
     }
 
     /// Asserts that neither agent's log contains a panic.
-    fn nobody_panicked(&self) {
+    fn assert_no_panics(&self) {
         for (cluster, _) in self.both_ways() {
             assert_eq!(log::panic_line(&cluster.agent.process.log()), None);
         }

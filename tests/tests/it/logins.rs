@@ -10,7 +10,7 @@ mod ours;
 
 use std::{env, fs, path::PathBuf};
 
-use product_tests::{project, random::Random, tell};
+use product_tests::{print_notice, project, random::Random};
 use serde_json::{Value, json};
 
 use grammar::Corpus;
@@ -26,7 +26,7 @@ struct Decisions {
     tokens: Vec<bool>,
 }
 
-fn sample() -> PathBuf {
+fn sample_path() -> PathBuf {
     project::root().join("tests/data/logins/consul-1.22.jsonl")
 }
 
@@ -44,7 +44,7 @@ fn record(corpus: &Corpus, consul: &Decisions) -> String {
         .collect()
 }
 
-fn replay(text: &str) -> (Corpus, Decisions) {
+fn parse_recording(text: &str) -> (Corpus, Decisions) {
     let (mut corpus, mut consul) = (Corpus::default(), Decisions::default());
     for line in text.lines() {
         let mut line: Value = serde_json::from_str(line).unwrap();
@@ -88,33 +88,35 @@ fn has_huge_number(claims: &Value) -> bool {
 fn differences(corpus: &Corpus, consul: &Decisions) -> Vec<String> {
     let ours = ours::decide(corpus);
     let mut found = Vec::new();
-    for (at, selector) in corpus.selectors.iter().enumerate() {
+    for (index, selector) in corpus.selectors.iter().enumerate() {
         let differs = |(set, claims): &(usize, &Value)| {
-            let matches = |of: &Decisions| of.selectors[at].as_bytes().get(*set) == Some(&b'1');
-            let (ours, theirs) = (matches(&ours), matches(consul));
-            ours != theirs && (ours || !may_be_stricter(selector, claims))
+            let matches = |decisions: &Decisions| {
+                decisions.selectors[index].as_bytes().get(*set) == Some(&b'1')
+            };
+            let (ours, expected) = (matches(&ours), matches(consul));
+            ours != expected && (ours || !may_be_stricter(selector, claims))
         };
         if let Some((set, claims)) = corpus.claims.iter().enumerate().find(differs) {
-            let ours = ours.selectors[at].get(set..=set);
+            let ours = ours.selectors[index].get(set..=set);
             found.push(format!("{selector:?} with {claims}: ours {ours:?}"));
         }
     }
-    for (at, name) in corpus.names.iter().enumerate() {
+    for (index, name) in corpus.names.iter().enumerate() {
         for (set, claims) in corpus.claims.iter().enumerate() {
-            let (ours, theirs) = (&ours.names[at][set], &consul.names[at][set]);
+            let (ours, expected) = (&ours.names[index][set], &consul.names[index][set]);
             // Consul folds the Kelvin sign and the dotted capital I to ASCII, and evaluates HIL.
             let is_excused = claims.to_string().contains(['\u{212a}', '\u{130}'])
                 || name.1.contains('"')
                 || has_huge_number(claims);
-            if ours != theirs && !(ours.is_empty() && is_excused) {
-                found.push(format!("{name:?} with {claims}: ours {ours:?}, Consul {theirs:?}"));
+            if ours != expected && !(ours.is_empty() && is_excused) {
+                found.push(format!("{name:?} with {claims}: ours {ours:?}, Consul {expected:?}"));
             }
         }
     }
-    for (at, case) in corpus.tokens.iter().enumerate() {
-        let (ours, theirs) = (ours.tokens[at], consul.tokens[at]);
-        if ours != theirs && (ours || case["is_odd"] != true) {
-            found.push(format!("{case}: ours {ours}, Consul {theirs}"));
+    for (index, case) in corpus.tokens.iter().enumerate() {
+        let (ours, expected) = (ours.tokens[index], consul.tokens[index]);
+        if ours != expected && (ours || case["is_odd"] != true) {
+            found.push(format!("{case}: ours {ours}, Consul {expected}"));
         }
     }
     found
@@ -128,10 +130,10 @@ fn assert_no_differences(corpus: &Corpus, consul: &Decisions) {
 
 #[test]
 fn never_more_permissive_than_recorded_consul() {
-    let (corpus, consul) = replay(&fs::read_to_string(sample()).unwrap());
+    let (corpus, consul) = parse_recording(&fs::read_to_string(sample_path()).unwrap());
     // The sample is only useful if many cases have both outcomes.
-    let splits = |matches: &&String| matches.contains('0') && matches.contains('1');
-    assert!(consul.selectors.iter().filter(splits).count() >= 100);
+    let is_discriminating = |matches: &&String| matches.contains('0') && matches.contains('1');
+    assert!(consul.selectors.iter().filter(is_discriminating).count() >= 100);
     assert!(consul.selectors.iter().filter(|matches| matches.is_empty()).count() >= 30);
     assert!(consul.tokens.iter().filter(|is_valid| **is_valid).count() >= 30);
     assert_no_differences(&corpus, &consul);
@@ -140,16 +142,16 @@ fn never_more_permissive_than_recorded_consul() {
 #[test]
 fn never_more_permissive_than_live_consul() {
     let Some(binary) = env::var_os("CONSUL_ORACLE").map(PathBuf::from) else {
-        return tell("skipped: no oracle");
+        return print_notice("skipped: no oracle");
     };
     let seed =
         env::var("LOGINS_SEED").map_or_else(|_| Random::fresh_seed(), |s| s.parse().unwrap());
-    tell(&format!("LOGINS_SEED={seed}"));
+    print_notice(&format!("LOGINS_SEED={seed}"));
     let is_recording = env::var_os("LOGINS_RECORD").is_some();
     let corpus = Corpus::generate(seed, if is_recording { 500 } else { 1_500 });
     let consul = oracle::decide(&binary, &corpus);
     if is_recording {
-        fs::write(sample(), record(&corpus, &consul)).unwrap();
+        fs::write(sample_path(), record(&corpus, &consul)).unwrap();
     }
     assert_no_differences(&corpus, &consul);
 }

@@ -31,5 +31,5 @@ use product_tests::peers;
 
 /// Returns the path of the binary under test, built with default features.
 fn consul() -> PathBuf {
-    binary::path(Build::Plain).unwrap_or_else(|why| panic!("{why}"))
+    binary::path(Build::Plain).unwrap_or_else(|error| panic!("{error}"))
 }

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::process::Command;
 
-use product_tests::agent::{self, Agent, Plan};
-use product_tests::peers::{Cluster, connect_in_the_end};
+use product_tests::agent::{self, Agent, AgentSpec};
+use product_tests::peers::{Cluster, connect_with_retry};
 use product_tests::poll;
 use product_tests::project::root;
 use product_tests::scratch::Scratch;
@@ -35,9 +35,9 @@ fn starter_configurations_are_valid_and_effective() {
         for text in found {
             let file = scratch.write("page.hcl", &text).unwrap();
             let output = Command::new(consul()).arg("validate").arg(file).output().unwrap();
-            let said = String::from_utf8_lossy(&output.stderr);
-            assert!(output.status.success(), "{name}: {said}\n{text}");
-            assert!(!said.contains("no effect"), "{name}: {said}\n{text}");
+            let stderr = String::from_utf8_lossy(&output.stderr);
+            assert!(output.status.success(), "{name}: {stderr}\n{text}");
+            assert!(!stderr.contains("no effect"), "{name}: {stderr}\n{text}");
         }
     }
 }
@@ -53,8 +53,8 @@ fn documented_configurations_enable_the_ui() {
 fn container_entrypoint_honors_consul_image_variables() {
     let scratch = Scratch::new("container").unwrap();
     let (data, config) = (scratch.path("data"), scratch.path("config"));
-    for folder in [&data, &config] {
-        std::fs::create_dir(folder).unwrap();
+    for dir in [&data, &config] {
+        std::fs::create_dir(dir).unwrap();
     }
     let mut path = vec![consul().parent().unwrap().to_path_buf()];
     path.extend(std::env::split_paths(&std::env::var_os("PATH").unwrap()));
@@ -66,7 +66,7 @@ fn container_entrypoint_honors_consul_image_variables() {
         command
     };
 
-    let plan = Plan::new(&consul(), "image", "dc1");
+    let plan = AgentSpec::new(&consul(), "image", "dc1");
     scratch.write("config/agent.hcl", &plan.config(&scratch.path("elsewhere"))).unwrap();
     let mut command = entrypoint(&["agent"]);
     command.env("CONSUL_BIND", "-bind=127.0.0.2").env("CONSUL_BIND_INTERFACE", "absent");
@@ -75,10 +75,10 @@ fn container_entrypoint_honors_consul_image_variables() {
     let process = scratch.spawn("image", command).unwrap();
     let mut agent = Agent::attach(&scratch, plan, process);
     agent.wait_for_leader().unwrap();
-    let about = agent.ask("GET", "/v1/agent/self", "").unwrap();
-    assert_eq!(about["Config"]["Datacenter"], "local");
-    assert_eq!(about["Member"]["Addr"], "127.0.0.2");
-    assert_eq!(about["Meta"]["via"], "variable");
+    let agent_self = agent.request_json("GET", "/v1/agent/self", "").unwrap();
+    assert_eq!(agent_self["Config"]["Datacenter"], "local");
+    assert_eq!(agent_self["Member"]["Addr"], "127.0.0.2");
+    assert_eq!(agent_self["Meta"]["via"], "variable");
     assert!(data.join("raft").is_dir() && !scratch.path("elsewhere").exists());
 
     // Other subcommands, bare flags and other programs.
@@ -107,29 +107,29 @@ fn dashboard_uses_only_exported_metrics() {
 
     let scratch = Scratch::new("dashboard").unwrap();
     let east = Cluster::start(&scratch, &consul(), "east", "west");
-    let mut plan = Plan::new(&consul(), "west", "dc-west");
-    plan.more =
+    let mut plan = AgentSpec::new(&consul(), "west", "dc-west");
+    plan.extra_hcl =
         r#"telemetry { prometheus_retention_time = "1h" disable_hostname = true }"#.to_owned();
     let west = Cluster { agent: Agent::start(&scratch, plan).unwrap(), peer: "east" };
-    connect_in_the_end(&east, &west);
-    let counted = poll::until(poll::PATIENCE, || {
-        let answer = west.agent.request("GET", "/v1/agent/metrics?format=prometheus", "")?;
-        let is_counted = |name: &&String| answer.body.contains(&format!("\n{name}{{"));
-        match metrics.iter().find(|name| !is_counted(name)) {
-            Some(name) => Err(format!("{name} is not among\n{}", answer.body)),
+    connect_with_retry(&east, &west);
+    let result = poll::until(poll::WAIT_TIMEOUT, || {
+        let response = west.agent.request("GET", "/v1/agent/metrics?format=prometheus", "")?;
+        let is_exported = |name: &&String| response.body.contains(&format!("\n{name}{{"));
+        match metrics.iter().find(|name| !is_exported(name)) {
+            Some(name) => Err(format!("{name} is not among\n{}", response.body)),
             None => Ok(()),
         }
     });
-    counted.unwrap_or_else(|why| panic!("{why}"));
+    result.unwrap_or_else(|error| panic!("{error}"));
 }
 
 #[test]
 fn image_has_numeric_user_health_tools_and_licenses() {
-    let recipe = std::fs::read_to_string(root().join("packaging/Containerfile")).unwrap();
+    let containerfile = std::fs::read_to_string(root().join("packaging/Containerfile")).unwrap();
     for expected in ["\nUSER 100:1000\n", " curl jq ", "/LICENSE ", "/THIRD-PARTY-LICENSES "] {
-        assert!(recipe.contains(expected), "{expected}");
+        assert!(containerfile.contains(expected), "{expected}");
     }
-    assert!(!recipe.contains("--chmod"), "--chmod requires BuildKit");
+    assert!(!containerfile.contains("--chmod"), "--chmod requires BuildKit");
 }
 
 #[test]

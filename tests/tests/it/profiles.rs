@@ -6,20 +6,20 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use product_tests::agent::{Agent, Plan};
-use product_tests::poll::{self, PATIENCE};
+use product_tests::agent::{Agent, AgentSpec};
+use product_tests::poll::{self, WAIT_TIMEOUT};
 use product_tests::scratch::Scratch;
 
 use crate::consul;
 
 fn start(scratch: &Scratch) -> Agent {
-    let mut plan = Plan::new(&consul(), "profiles", "dc1");
-    plan.more = "enable_debug = true".to_owned();
+    let mut plan = AgentSpec::new(&consul(), "profiles", "dc1");
+    plan.extra_hcl = "enable_debug = true".to_owned();
     Agent::start(scratch, plan).unwrap()
 }
 
 /// Decompresses a profile into lossy text, for searching its string table.
-fn unpacked(file: &Path) -> String {
+fn decompress(file: &Path) -> String {
     let output = Command::new("gzip").arg("-dc").arg(file).output().unwrap();
     assert!(output.status.success(), "{output:?}");
     String::from_utf8_lossy(&output.stdout).into_owned()
@@ -42,7 +42,7 @@ fn profiles_of_busy_agent_are_symbolized() {
         outcome.unwrap()
     });
     assert!(outcome.status.success() && outcome.stderr.is_empty(), "{outcome:?}");
-    let profile = unpacked(&scratch.path("seen/profile.prof"));
+    let profile = decompress(&scratch.path("seen/profile.prof"));
     for part in ["nanoseconds", "http_api::", "tokio::"] {
         assert!(profile.contains(part), "no {part} in the profile: {profile}");
     }
@@ -51,10 +51,10 @@ fn profiles_of_busy_agent_are_symbolized() {
         assert!(threads.contains(part), "no {part} among the threads: {threads}");
     }
     // A reported address resolves to the same symbol.
-    let place = threads.lines().find_map(|line| line.trim().strip_prefix("0x")).unwrap();
-    let (address, name) = place.split_once(' ').unwrap();
-    let named = agent.request("POST", "/debug/pprof/symbol", &format!("0x{address}")).unwrap();
-    assert_eq!(named.body, format!("num_symbols: 1\n0x{address} {name}\n"));
+    let frame = threads.lines().find_map(|line| line.trim().strip_prefix("0x")).unwrap();
+    let (address, name) = frame.split_once(' ').unwrap();
+    let symbol = agent.request("POST", "/debug/pprof/symbol", &format!("0x{address}")).unwrap();
+    assert_eq!(symbol.body, format!("num_symbols: 1\n0x{address} {name}\n"));
 }
 
 #[test]
@@ -65,19 +65,19 @@ fn cpu_profile_stops_when_client_disconnects() {
     let request = "GET /debug/pprof/profile?seconds=3000 HTTP/1.1\r\nHost: a\r\n\r\n";
     client.write_all(request.as_bytes()).unwrap();
     let get = |path: &str| agent.request("GET", path, "").unwrap();
-    let until = |path: &str, status: u16, text: &str| {
-        let wanted = || {
-            let answer = get(path);
-            let is_wanted = answer.status == status && answer.body.contains(text);
-            if is_wanted { Ok(()) } else { Err(answer) }
+    let wait_for = |path: &str, status: u16, text: &str| {
+        let check = || {
+            let response = get(path);
+            let matches = response.status == status && response.body.contains(text);
+            if matches { Ok(()) } else { Err(response) }
         };
-        poll::until(PATIENCE, wanted).unwrap();
+        poll::until(WAIT_TIMEOUT, check).unwrap();
     };
     // The profile request has started once it is counted along with this one.
-    until("/debug/pprof/goroutine?debug=1", 200, "HTTP connections;GET /debug/pprof/ 2\n");
+    wait_for("/debug/pprof/goroutine?debug=1", 200, "HTTP connections;GET /debug/pprof/ 2\n");
     let short = "/debug/pprof/profile?seconds=0.01";
-    let refused = get(short);
-    assert!(refused.body.contains("cpu profiling already in use"), "{refused:?}");
+    let rejected = get(short);
+    assert!(rejected.body.contains("cpu profiling already in use"), "{rejected:?}");
     drop(client);
-    until(short, 200, "");
+    wait_for(short, 200, "");
 }

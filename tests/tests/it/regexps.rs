@@ -5,7 +5,7 @@
 use std::{collections::BTreeSet, fs, path::PathBuf};
 
 use product_tests::{
-    agent::{Agent, Plan},
+    agent::{Agent, AgentSpec},
     project,
     random::Random,
     scratch::Scratch,
@@ -16,7 +16,7 @@ const SAMPLE: &str = "crates/pure/syntax/tests/data/regexps.jsonl";
 const PATTERNS: usize = 800;
 const SUBJECTS: usize = 150;
 /// Number of matching subjects, and of non-matching ones, recorded per pattern.
-const EACH: usize = 3;
+const SUBJECTS_PER_OUTCOME: usize = 3;
 
 /// Alphabet of the subjects. It excludes `/` and `.`, which would alter a request path.
 const LETTERS: &str = "aaabbbcAkKé\u{212a}α٣12_-,&[]{} \n";
@@ -64,7 +64,7 @@ impl Grammar {
     }
 }
 
-fn escaped(text: &str) -> String {
+fn percent_encode(text: &str) -> String {
     text.bytes().map(|byte| format!("%{byte:02X}")).collect::<Vec<_>>().concat()
 }
 
@@ -82,22 +82,25 @@ fn results(consul: &Agent, pattern: &str, subjects: &[String]) -> Value {
         assert!(created.body.contains("Bad Regexp"), "{pattern}: {}", created.body);
         return Value::Null;
     }
-    let filter = escaped(&format!("Node != oracle and Meta.subject matches `{pattern}`"));
-    let nodes = consul.ask("GET", &format!("/v1/catalog/nodes?filter={filter}"), "").unwrap();
+    let filter = percent_encode(&format!("Node != oracle and Meta.subject matches `{pattern}`"));
+    let nodes =
+        consul.request_json("GET", &format!("/v1/catalog/nodes?filter={filter}"), "").unwrap();
     let nodes = nodes.as_array().unwrap().iter();
     let matching: BTreeSet<&str> =
         nodes.map(|it| it["Meta"]["subject"].as_str().unwrap()).collect();
     let with_groups = |subject: &String| {
-        let path = format!("/v1/query/{}/explain", escaped(subject));
-        let explained = consul.ask("GET", &path, "").unwrap();
+        let path = format!("/v1/query/{}/explain", percent_encode(subject));
+        let explained = consul.request_json("GET", &path, "").unwrap();
         let mut groups = explained["Query"]["Service"]["Tags"].as_array().unwrap().clone();
         while groups.pop_if(|last| *last == "").is_some() {}
         json!([subject, groups])
     };
     let (found, others): (Vec<&String>, Vec<&String>) =
         subjects.iter().partition(|subject| matching.contains(subject.as_str()));
-    let others = others.into_iter().take(EACH).map(|subject| json!([subject, null]));
-    let results = found.into_iter().take(EACH).map(with_groups).chain(others).collect();
+    let others =
+        others.into_iter().take(SUBJECTS_PER_OUTCOME).map(|subject| json!([subject, null]));
+    let results =
+        found.into_iter().take(SUBJECTS_PER_OUTCOME).map(with_groups).chain(others).collect();
     let path = format!("/v1/query/{}", created.json()["ID"].as_str().unwrap());
     assert_eq!(consul.request("DELETE", &path, "").unwrap().status, 200);
     results
@@ -109,8 +112,8 @@ fn record() {
     let oracle = PathBuf::from(std::env::var_os("CONSUL_ORACLE").expect("CONSUL_ORACLE"));
     let scratch = Scratch::new("regexps").unwrap();
     // Subjects containing a newline are used in request paths.
-    let more = "disable_http_unprintable_char_filter = true".to_owned();
-    let plan = Plan { more, ..Plan::new(&oracle, "oracle", "dc1") };
+    let extra_hcl = "disable_http_unprintable_char_filter = true".to_owned();
+    let plan = AgentSpec { extra_hcl, ..AgentSpec::new(&oracle, "oracle", "dc1") };
     let consul = Agent::start(&scratch, plan).unwrap();
     let mut grammar = Grammar(Random::seeded(1));
     let mut subjects: Vec<String> = (0..SUBJECTS).map(|_| grammar.subject()).collect();
@@ -118,7 +121,7 @@ fn record() {
         let node = json!({
             "Node": format!("n{number}"), "Address": "127.0.0.1", "NodeMeta": {"subject": subject},
         });
-        consul.ask("PUT", "/v1/catalog/register", &node.to_string()).unwrap();
+        consul.request_json("PUT", "/v1/catalog/register", &node.to_string()).unwrap();
     }
     let mut lines = Vec::new();
     for _ in 0..PATTERNS {

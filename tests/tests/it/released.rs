@@ -2,7 +2,7 @@
 //! peering resumes.
 
 mod difference;
-mod home;
+mod fixed_ports;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use crate::consul;
 use crate::peers::Cluster;
 use difference::difference;
-use home::{Home, Side};
+use fixed_ports::{PortLock, Side};
 
 const FORMAT_1: &str = "1-3a3cf76";
 const FORMAT_2: &str = "2-c70ea10";
@@ -26,135 +26,136 @@ const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
 #[test]
 fn every_sample_has_a_test() {
     let entries = std::fs::read_dir(project::root().join("tests/data/released")).unwrap();
-    let folders = entries.map(Result::unwrap).filter(|entry| entry.path().is_dir());
-    let mut names: Vec<_> = folders.map(|entry| entry.file_name()).collect();
+    let dirs = entries.map(Result::unwrap).filter(|entry| entry.path().is_dir());
+    let mut names: Vec<_> = dirs.map(|entry| entry.file_name()).collect();
     names.sort();
     assert_eq!(names, [FORMAT_1, FORMAT_2]);
 }
 
 #[test]
 fn opens_format_1_data_and_resumes_peering() {
-    let (home, scratch) = (Home::take(), Scratch::new("released").unwrap());
+    let (port_lock, scratch) = (PortLock::acquire(), Scratch::new("released").unwrap());
     let sample = Sample::read(FORMAT_1);
     let [a, b] = [Side::A, Side::B].map(|side| {
-        home.unpack(&scratch, &sample.folder, side);
-        sample.start(&home, &scratch, side)
+        port_lock.unpack(&scratch, &sample.dir, side);
+        sample.start(&port_lock, &scratch, side)
     });
     // Changed since that release: local proxies now merge `proxy-defaults` and `service-defaults`.
     let merged = "a /v1/agent/services.web-7-sidecar-proxy.Proxy.Config is new: {\"a\":[1,{\"b\":null}],\"protocol\":\"http\"}";
-    sample.see_differences([&a, &b], &[merged], "after loading from disk");
-    see_peering_resume([&a, &b]);
+    sample.wait_for_differences([&a, &b], &[merged], "after loading from disk");
+    wait_for_peering([&a, &b]);
     // Changed since that release: a peer now also sends the sidecars of exported services.
     let sidecar = "b /v1/catalog/services?peer=cluster-01.web-sidecar-proxy is new: []";
-    sample.see_differences([&a, &b], &[merged, sidecar], "after the peering resumed");
-    see_changes_replicate([&a, &b], "web-7");
+    sample.wait_for_differences([&a, &b], &[merged, sidecar], "after the peering resumed");
+    assert_changes_replicate([&a, &b], "web-7");
 }
 
 #[test]
 fn opens_format_2_data_with_indexes_locks_and_logins() {
-    let (home, scratch) = (Home::take(), Scratch::new("released").unwrap());
+    let (port_lock, scratch) = (PortLock::acquire(), Scratch::new("released").unwrap());
     let sample = Sample::read(FORMAT_2);
     let [a, b] = [Side::A, Side::B].map(|side| {
-        home.unpack(&scratch, &sample.folder, side);
-        sample.start(&home, &scratch, side)
+        port_lock.unpack(&scratch, &sample.dir, side);
+        sample.start(&port_lock, &scratch, side)
     });
-    sample.see_differences([&a, &b], &[], "after loading from disk");
-    see_peering_resume([&a, &b]);
-    sample.see_differences([&a, &b], &[], "after the peering resumed");
-    sample.see_locks_and_logins(&a);
-    see_changes_replicate([&a, &b], "web-1");
+    sample.wait_for_differences([&a, &b], &[], "after loading from disk");
+    wait_for_peering([&a, &b]);
+    sample.wait_for_differences([&a, &b], &[], "after the peering resumed");
+    sample.assert_locks_and_logins(&a);
+    assert_changes_replicate([&a, &b], "web-1");
 }
 
 #[test]
 fn restores_format_2_archive_with_locks_and_logins() {
-    let (home, scratch) = (Home::take(), Scratch::new("released").unwrap());
+    let (port_lock, scratch) = (PortLock::acquire(), Scratch::new("released").unwrap());
     let mut sample = Sample::read(FORMAT_2);
-    difference::remove_indexes(&mut sample.answers);
-    home.unpack(&scratch, &sample.folder, Side::A);
+    difference::remove_indexes(&mut sample.responses);
+    port_lock.unpack(&scratch, &sample.dir, Side::A);
     std::fs::remove_dir_all(scratch.path("a-node-data/raft")).unwrap();
-    let mut a = sample.start(&home, &scratch, Side::A);
+    let mut a = sample.start(&port_lock, &scratch, Side::A);
 
     let bootstrap = json!({"BootstrapSecret": a.agent.token}).to_string();
     let token = a.agent.token.take();
-    a.ask("PUT", "/v1/acl/bootstrap", &bootstrap);
+    a.request_json("PUT", "/v1/acl/bootstrap", &bootstrap);
     a.agent.token = token;
-    let archive = sample.folder.join("a.snap");
+    let archive = sample.dir.join("a.snap");
     let restored = a.agent.cli(&["snapshot", "restore", archive.to_str().unwrap()]).unwrap();
     assert!(restored.status.success(), "{restored:?}");
 
-    home.unpack(&scratch, &sample.folder, Side::B);
-    let b = sample.start(&home, &scratch, Side::B);
-    see_peering_resume([&a, &b]);
-    sample.see_differences([&a, &b], &[], "after the restore");
-    sample.see_locks_and_logins(&a);
-    see_changes_replicate([&a, &b], "web-1");
+    port_lock.unpack(&scratch, &sample.dir, Side::B);
+    let b = sample.start(&port_lock, &scratch, Side::B);
+    wait_for_peering([&a, &b]);
+    sample.wait_for_differences([&a, &b], &[], "after the restore");
+    sample.assert_locks_and_logins(&a);
+    assert_changes_replicate([&a, &b], "web-1");
 }
 
-fn see_peering_resume(clusters: [&Cluster; 2]) {
+fn wait_for_peering(clusters: [&Cluster; 2]) {
     for cluster in clusters {
-        cluster.see_state("ACTIVE");
-        cluster.see_synced();
+        cluster.wait_for_state("ACTIVE");
+        cluster.expect_synced();
     }
 }
 
-fn see_changes_replicate([a, b]: [&Cluster; 2], instance_of_web: &str) {
-    a.ask("PUT", &format!("/v1/agent/check/warn/service:{instance_of_web}"), "");
-    b.see_imported("web", "warning");
+fn assert_changes_replicate([a, b]: [&Cluster; 2], web_instance: &str) {
+    a.request_json("PUT", &format!("/v1/agent/check/warn/service:{web_instance}"), "");
+    b.wait_for_imported("web", "warning");
     b.register("shop", 80);
     b.export(&["shop"]);
-    a.see_imported("shop", "passing");
+    a.wait_for_imported("shop", "passing");
 }
 
 /// One directory of `tests/data/released`, whose README describes the files.
 struct Sample {
-    folder: PathBuf,
+    dir: PathBuf,
     /// Recorded responses, keyed by cluster and path, such as `a /v1/catalog/nodes`.
-    answers: Value,
+    responses: Value,
     /// `null` for format 1.
     setup: Value,
 }
 
 impl Sample {
     fn read(name: &str) -> Self {
-        let folder = project::root().join("tests/data/released").join(name);
+        let dir = project::root().join("tests/data/released").join(name);
         let read = |name| {
-            let bytes = std::fs::read(folder.join(name)).ok()?;
+            let bytes = std::fs::read(dir.join(name)).ok()?;
             Some(serde_json::from_slice::<Value>(&bytes).unwrap())
         };
-        let (answers, setup) = (read("answers.json").unwrap(), read("setup.json"));
-        Self { folder, answers, setup: setup.unwrap_or_default() }
+        let (responses, setup) = (read("answers.json").unwrap(), read("setup.json"));
+        Self { dir, responses, setup: setup.unwrap_or_default() }
     }
 
-    fn start(&self, home: &Home, scratch: &Scratch, side: Side) -> Cluster {
-        let mut plan = home.plan(&consul(), side);
+    fn start(&self, port_lock: &PortLock, scratch: &Scratch, side: Side) -> Cluster {
+        let mut plan = port_lock.plan(&consul(), side);
         for (block, settings) in self.setup["config"][side.name()].as_object().into_iter().flatten()
         {
             let settings = settings.as_object().unwrap().iter();
             let settings: Vec<_> =
                 settings.map(|(key, value)| format!("{key} = {value}")).collect();
-            plan.more += &format!("\n{block} {{ {} }}", settings.join(" "));
+            plan.extra_hcl += &format!("\n{block} {{ {} }}", settings.join(" "));
         }
-        let mut agent = Agent::start(scratch, plan).unwrap_or_else(|why| panic!("{why}"));
+        let mut agent = Agent::start(scratch, plan).unwrap_or_else(|error| panic!("{error}"));
         agent.token = self.setup["token"][side.name()].as_str().map(str::to_owned);
         Cluster { agent, peer: side.peer() }
     }
 
     /// Polls until only the `expected` differences remain.
-    fn see_differences(&self, clusters: [&Cluster; 2], expected: &[&str], when: &str) {
-        let seen = poll::until(SETTLE_TIMEOUT, || match self.differences(clusters) {
+    fn wait_for_differences(&self, clusters: [&Cluster; 2], expected: &[&str], context: &str) {
+        let result = poll::until(SETTLE_TIMEOUT, || match self.differences(clusters) {
             found if found == expected => Ok(()),
             found => Err(found),
         });
-        assert_eq!(seen, Ok(()), "{when}");
+        assert_eq!(result, Ok(()), "{context}");
     }
 
     fn differences(&self, [a, b]: [&Cluster; 2]) -> Vec<String> {
-        let answers = self.answers.as_object().unwrap().iter();
-        let differences = answers.filter_map(|(key, expected)| {
+        let responses = self.responses.as_object().unwrap().iter();
+        let differences = responses.filter_map(|(key, expected)| {
             let (side, path) = key.split_once(' ').unwrap();
             let agent = &if side == "a" { a } else { b }.agent;
             let token = agent.token.as_deref().filter(|_| !path.contains("token="));
-            let response = http::request_as(token, agent.plan.http, "GET", path, "").unwrap();
+            let response =
+                http::request_with_token(token, agent.plan.http, "GET", path, "").unwrap();
             // Errors are recorded as their text.
             let actual =
                 if response.status == 200 { response.json() } else { json!(response.body) };
@@ -163,11 +164,11 @@ impl Sample {
         differences.collect()
     }
 
-    fn see_locks_and_logins(&self, a: &Cluster) {
+    fn assert_locks_and_logins(&self, a: &Cluster) {
         for (key, session) in self.setup["locks"].as_object().unwrap() {
-            assert_eq!(a.ask("GET", &format!("/v1/kv/{key}"), "")[0]["Session"], *session);
+            assert_eq!(a.request_json("GET", &format!("/v1/kv/{key}"), "")[0]["Session"], *session);
             let release = format!("/v1/kv/{key}?release={}", session.as_str().unwrap());
-            assert_eq!(a.ask("PUT", &release, ""), true, "{key}");
+            assert_eq!(a.request_json("PUT", &release, ""), true, "{key}");
         }
         for method in ["ci-snap", "ci-tail"] {
             let login = json!({"AuthMethod": method, "BearerToken": self.setup["jwt"]}).to_string();
@@ -175,8 +176,12 @@ impl Sample {
                 http::request(a.agent.plan.http, "POST", "/v1/acl/login", &login).unwrap();
             assert_eq!(response.json()["AuthMethod"], method, "{}", response.body);
         }
-        let again = a.agent.request("PUT", "/v1/acl/bootstrap", "").unwrap();
-        assert_eq!(again.status, 403);
-        assert!(again.body.contains("ACL bootstrap no longer allowed"), "{}", again.body);
+        let rebootstrap = a.agent.request("PUT", "/v1/acl/bootstrap", "").unwrap();
+        assert_eq!(rebootstrap.status, 403);
+        assert!(
+            rebootstrap.body.contains("ACL bootstrap no longer allowed"),
+            "{}",
+            rebootstrap.body
+        );
     }
 }

@@ -1,7 +1,7 @@
 //! Request secrets never reach the log, even at trace level.
 
-use product_tests::agent::{Agent, Plan};
-use product_tests::poll::PATIENCE;
+use product_tests::agent::{Agent, AgentSpec};
+use product_tests::poll::WAIT_TIMEOUT;
 use product_tests::scratch::Scratch;
 use serde_json::json;
 
@@ -14,15 +14,17 @@ const UNKNOWN: &str = "7e57f00d-1111-4000-8000-00000000c0de";
 #[test]
 fn tokens_are_never_logged() {
     let scratch = Scratch::new("secrets").unwrap();
-    let mut plan = Plan::new(&consul(), "secrets", "dc1");
+    let mut plan = AgentSpec::new(&consul(), "secrets", "dc1");
     let tokens = format!("tokens {{ initial_management = \"{KNOWN}\" }}");
-    plan.more = format!(
+    plan.extra_hcl = format!(
         "log_level = \"trace\"\nacl {{ enabled = true default_policy = \"deny\" {tokens} }}"
     );
     let agent = Agent::start(&scratch, plan).unwrap();
-    let own = format!("/v1/acl/token/self?token={KNOWN}");
-    let is_there = |token: &serde_json::Value| token["SecretID"] == KNOWN;
-    agent.await_json(&own, PATIENCE, "the initial management token exists", is_there).unwrap();
+    let self_token_path = format!("/v1/acl/token/self?token={KNOWN}");
+    let exists = |token: &serde_json::Value| token["SecretID"] == KNOWN;
+    agent
+        .await_json(&self_token_path, WAIT_TIMEOUT, "the initial management token exists", exists)
+        .unwrap();
 
     let default = json!({"Token": KNOWN}).to_string();
     let login = json!({"AuthMethod": "none", "BearerToken": UNKNOWN}).to_string();
@@ -33,8 +35,8 @@ fn tokens_are_never_logged() {
         ("GET", format!("/v1/nothing?token={UNKNOWN}"), "", 404),
         ("POST", "/v1/acl/login".to_owned(), &*login, 403),
     ] {
-        let answer = agent.request(method, &path, body).unwrap();
-        assert_eq!(answer.status, status, "{method} {path}: {}", answer.body);
+        let response = agent.request(method, &path, body).unwrap();
+        assert_eq!(response.status, status, "{method} {path}: {}", response.body);
     }
     let read = agent.cli(&["kv", "get", "-token", KNOWN, "a"]).unwrap();
     assert_eq!(read.stdout, b"x\n", "{read:?}");

@@ -2,26 +2,26 @@
 
 use std::time::Duration;
 
-use product_tests::soak::{self, Settings, Stop};
+use product_tests::soak::{self, Settings, StopSignal};
 
 use crate::consul;
 
 fn settings(seconds: u64) -> Settings {
-    let span = Duration::from_secs(seconds);
-    Settings { binary: consul(), span, seed: 7, stop: Stop::default() }
+    let duration = Duration::from_secs(seconds);
+    Settings { binary: consul(), duration, seed: 7, stop: StopSignal::default() }
 }
 
 #[test]
 fn short_churn_leaks_nothing_and_converges() {
-    let mut said = Vec::new();
-    let report = soak::run(&settings(20), &mut said).unwrap();
-    let said = String::from_utf8_lossy(&said);
-    assert_eq!(report.verdict(), Ok(()), "{said}\n{report}");
+    let mut output = Vec::new();
+    let report = soak::run(&settings(20), &mut output).unwrap();
+    let output = String::from_utf8_lossy(&output);
+    assert_eq!(report.verdict(), Ok(()), "{output}\n{report}");
     assert!(report.errors.is_empty(), "{report}");
     let last = report.minutes.last().unwrap();
     let counts = last.counts;
-    let done = [counts.writes, counts.reads, counts.cuts, counts.peerings];
-    assert!(done.iter().all(|count| *count > 0), "{report}");
+    let totals = [counts.writes, counts.reads, counts.cuts, counts.peerings];
+    assert!(totals.iter().all(|count| *count > 0), "{report}");
     for (side, before) in last.sides.iter().zip(report.before) {
         assert!(side.resident > 0 && side.log > 0 && side.data >= side.log, "{report}");
         assert!(side.tasks > before.tasks, "blocking readers should add tasks: {report}");
@@ -29,10 +29,10 @@ fn short_churn_leaks_nothing_and_converges() {
 
     // The same report with a simulated leak must fail.
     let mut leak = report.clone();
-    let rest = &mut leak.after.as_mut().unwrap().rest[1];
-    (rest.files, rest.tasks) = (leak.before[1].files + 1, leak.before[1].tasks + 2);
-    let why = leak.verdict().unwrap_err();
-    assert!(why.contains("right: file descriptors") && why.contains("right: tasks"), "{why}");
+    let idle = &mut leak.after.as_mut().unwrap().idle[1];
+    (idle.files, idle.tasks) = (leak.before[1].files + 1, leak.before[1].tasks + 2);
+    let error = leak.verdict().unwrap_err();
+    assert!(error.contains("right: file descriptors") && error.contains("right: tasks"), "{error}");
 }
 
 #[test]

@@ -12,7 +12,7 @@ use product_tests::project;
 use crate::consul;
 use facts::Surface;
 
-fn data() -> PathBuf {
+fn data_dir() -> PathBuf {
     project::root().join("tests/data/surface")
 }
 
@@ -31,10 +31,10 @@ fn no_released_surface_is_removed() {
     let mut promised = Surface::default();
     let releases = std::fs::read_dir(project::root().join("tests/data/released")).unwrap();
     for release in releases.map(Result::unwrap).filter(|entry| entry.path().is_dir()) {
-        let recording = data().join(release.file_name()).with_extension("tsv");
+        let recording = data_dir().join(release.file_name()).with_extension("tsv");
         promised.extend(Surface::read(&recording));
     }
-    let withdrawn = Surface::read(&data().join("withdrawn.tsv"));
+    let withdrawn = Surface::read(&data_dir().join("withdrawn.tsv"));
     let current = observe(&consul(), &project::root(), &promised.without(&withdrawn));
     let removed = promised.without(&current);
     let (broken, stale) = (removed.without(&withdrawn), withdrawn.without(&removed));
@@ -50,6 +50,6 @@ fn record() {
     let [first, second] = [(); 2].map(|()| observe(&consul(), &sources, &Surface::default()));
     // Drop facts seen in only one of two runs, since they depend on timing.
     let stable = first.without(&first.without(&second));
-    let path = data().join(variable("RELEASE_NAME")).with_extension("tsv");
+    let path = data_dir().join(variable("RELEASE_NAME")).with_extension("tsv");
     std::fs::write(path, stable.to_string()).unwrap();
 }

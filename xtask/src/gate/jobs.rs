@@ -57,30 +57,30 @@ pub(super) fn plan(
     suites.sort_by_key(|job| rank(job).unwrap_or(SLOW.len()));
     let fast = suites.split_off(suites.partition_point(|job| rank(job).is_some()));
 
-    let xtask = demo::own_program()?;
-    let verb = |name: &str| {
+    let xtask = demo::current_program()?;
+    let subcommand = |name: &str| {
         let mut command = Command::new(&xtask);
         command.arg(name);
         Job { name: name.to_owned(), command }
     };
     let doc_tests = step::cargo_command(&["test", "--workspace", "--doc", "--quiet"]);
     let candidates = suites.into_iter().map(|job| (job, full)).chain([
-        (verb("clients"), clients),
-        (verb("browser"), browser),
+        (subcommand("clients"), clients),
+        (subcommand("browser"), browser),
         (Job { name: "doc tests".to_owned(), command: doc_tests }, full),
     ]);
 
-    let consul = binary::set_aside(&artifacts.consul, "gate")?;
-    let (mut jobs, mut left_out) = (Vec::new(), Vec::new());
-    for (mut job, wanted) in candidates.chain(fast.into_iter().map(|job| (job, true))) {
-        for variable in [binary::OVERRIDE, binary::FAILPOINTS_OVERRIDE] {
+    let consul = binary::stash_binary(&artifacts.consul, "gate")?;
+    let (mut jobs, mut skipped) = (Vec::new(), Vec::new());
+    for (mut job, is_selected) in candidates.chain(fast.into_iter().map(|job| (job, true))) {
+        for variable in [binary::BINARY_ENV, binary::FAILPOINTS_BINARY_ENV] {
             if std::env::var_os(variable).is_none() {
                 job.command.env(variable, &consul);
             }
         }
-        if wanted { jobs.push(job) } else { left_out.push(job.name) }
+        if is_selected { jobs.push(job) } else { skipped.push(job.name) }
     }
-    Ok((jobs, left_out))
+    Ok((jobs, skipped))
 }
 
 /// Runs a test binary in the directory and environment that cargo would give it.

@@ -81,7 +81,7 @@ mod tests {
     #[test]
     fn jobs_overlap_and_every_failure_is_reported_with_its_output() {
         let scratch = Scratch::new("pool").unwrap();
-        let folder = scratch.folder();
+        let folder = scratch.dir();
         assert!(Command::new("mkfifo").arg(folder.join("pipe")).status().unwrap().success());
         let jobs = vec![
             // Neither of these two ends unless the other runs at the same time.

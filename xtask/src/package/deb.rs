@@ -44,12 +44,12 @@ pub(super) fn write(
     scripts: &[Member],
 ) -> Result<Vec<u8>, String> {
     let failed = |e| format!("cannot write the .deb: {e}");
-    let mut about = scripts.to_vec();
-    about.push(Member::new("control", 0o644, control(release, files)?));
+    let mut control_files = scripts.to_vec();
+    control_files.push(Member::new("control", 0o644, control(release, files)?));
     let mut archive = ar::Builder::new(Vec::new());
     for (name, bytes) in [
         ("debian-binary", b"2.0\n".to_vec()),
-        ("control.tar.gz", tarball::write(&about, release.date).map_err(failed)?),
+        ("control.tar.gz", tarball::write(&control_files, release.date).map_err(failed)?),
         ("data.tar.gz", tarball::write(files, release.date).map_err(failed)?),
     ] {
         let mut header = ar::Header::new(name.into(), bytes.len() as u64);

@@ -12,37 +12,35 @@ pub(super) struct Executable {
     pub(super) machine: &'static str,
     pub(super) debian_architecture: &'static str,
     /// Highest required version of each symbol family, such as `GLIBC` with `[2, 34]`.
-    pub(super) needs: BTreeMap<String, Vec<u32>>,
+    pub(super) symbol_versions: BTreeMap<String, Vec<u32>>,
 }
 
 impl Executable {
     pub(super) fn read(bytes: &[u8]) -> Result<Self, String> {
-        let wrong = |e| format!("not a Linux executable: {e}");
-        let file = ElfBytes::<AnyEndian>::minimal_parse(bytes).map_err(wrong)?;
+        let invalid = |e| format!("not a Linux executable: {e}");
+        let file = ElfBytes::<AnyEndian>::minimal_parse(bytes).map_err(invalid)?;
         let (machine, debian_architecture) = match file.ehdr.e_machine {
             abi::EM_X86_64 => ("x86_64", "amd64"),
             abi::EM_AARCH64 => ("aarch64", "arm64"),
             other => {
-                return Err(format!(
-                    "built for the unsupported ELF machine type {other}"
-                ));
+                return Err(format!("built for the unsupported ELF machine type {other}"));
             }
         };
-        let mut needs = BTreeMap::new();
-        let symbols = file.dynamic_symbol_table().map_err(wrong)?;
+        let mut symbol_versions = BTreeMap::new();
+        let symbols = file.dynamic_symbol_table().map_err(invalid)?;
         if let (Some((symbols, _)), Some(versions)) =
-            (symbols, file.symbol_version_table().map_err(wrong)?)
+            (symbols, file.symbol_version_table().map_err(invalid)?)
         {
             for at in 0..symbols.len() {
-                let needed = versions.get_requirement(at).map_err(wrong)?;
+                let needed = versions.get_requirement(at).map_err(invalid)?;
                 let Some((family, version)) = needed.and_then(|needed| version(needed.name)) else {
                     continue;
                 };
-                let newest: &mut Vec<u32> = needs.entry(family).or_default();
+                let newest: &mut Vec<u32> = symbol_versions.entry(family).or_default();
                 *newest = version.max(std::mem::take(newest));
             }
         }
-        Ok(Self { machine, debian_architecture, needs })
+        Ok(Self { machine, debian_architecture, symbol_versions })
     }
 
     /// Returns the Debian packages that provide the required libraries.
@@ -55,7 +53,7 @@ impl Executable {
             "GCC" => Ok("libgcc-s1".to_owned()),
             other => Err(format!("it needs {other}, and no Debian package is known for that")),
         };
-        self.needs.iter().map(package).collect()
+        self.symbol_versions.iter().map(package).collect()
     }
 }
 
@@ -73,11 +71,11 @@ mod tests {
     #[test]
     #[cfg(target_os = "linux")]
     fn reads_architecture_and_libc_version() {
-        let own = std::fs::read(std::env::current_exe().unwrap()).unwrap();
-        let own = Executable::read(&own).unwrap();
-        assert_eq!(own.machine, std::env::consts::ARCH);
+        let executable = std::fs::read(std::env::current_exe().unwrap()).unwrap();
+        let executable = Executable::read(&executable).unwrap();
+        assert_eq!(executable.machine, std::env::consts::ARCH);
         if cfg!(target_env = "gnu") {
-            let packages = own.debian_packages().unwrap();
+            let packages = executable.debian_packages().unwrap();
             assert!(packages.iter().any(|name| name.starts_with("libc6 (>= 2.")), "{packages:?}");
         }
     }
@@ -95,8 +93,10 @@ mod tests {
         assert_eq!(family, "GLIBC");
         assert!(newer > version("GLIBC_2.4").unwrap().1);
         assert_eq!(version("GLIBC_PRIVATE"), None);
-        let needs = BTreeMap::from([("GCC".to_owned(), vec![4, 2, 0]), ("X".to_owned(), vec![1])]);
-        let unknown = Executable { machine: "x86_64", debian_architecture: "amd64", needs };
+        let symbol_versions =
+            BTreeMap::from([("GCC".to_owned(), vec![4, 2, 0]), ("X".to_owned(), vec![1])]);
+        let unknown =
+            Executable { machine: "x86_64", debian_architecture: "amd64", symbol_versions };
         assert!(unknown.debian_packages().unwrap_err().contains("needs X"));
     }
 }

@@ -8,7 +8,8 @@ use product_tests::project::root;
 use serde_json::Value;
 
 /// Lowercase file name prefixes of licence files.
-const NAMES: [&str; 6] = ["licen", "copying", "notice", "copyright", "unlicense", "authors"];
+const LICENCE_FILE_PREFIXES: [&str; 6] =
+    ["licen", "copying", "notice", "copyright", "unlicense", "authors"];
 
 /// Maps each licence text to the packages that use it.
 type Texts = BTreeMap<String, BTreeSet<String>>;
@@ -42,17 +43,17 @@ fn linked<'a>(metadata: &'a Value, program: &str) -> Vec<&'a Value> {
     let packages = by_id(list(&metadata["packages"]));
     let nodes = by_id(list(&metadata["resolve"]["nodes"]));
     let is_program = |package: &&&Value| package["name"] == program && package["source"].is_null();
-    let mut open: Vec<&str> =
+    let mut pending: Vec<&str> =
         packages.values().filter(is_program).filter_map(|package| package["id"].as_str()).collect();
-    let mut seen: BTreeSet<&str> = open.iter().copied().collect();
-    while let Some(id) = open.pop() {
+    let mut seen: BTreeSet<&str> = pending.iter().copied().collect();
+    while let Some(id) = pending.pop() {
         let dependencies = nodes.get(id).map(|node| list(&node["deps"])).unwrap_or_default();
         for dependency in dependencies {
             // A null kind is a normal dependency; the others are build and dev dependencies.
             let is_linked =
                 list(&dependency["dep_kinds"]).iter().any(|kind| kind["kind"].is_null());
             if let Some(id) = dependency["pkg"].as_str().filter(|id| is_linked && seen.insert(id)) {
-                open.push(id);
+                pending.push(id);
             }
         }
     }
@@ -81,7 +82,8 @@ impl Package {
         for file in std::fs::read_dir(folder).map_err(failed)? {
             let path = file.map_err(failed)?.path();
             let file = path.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
-            if path.is_file() && NAMES.iter().any(|begin| file.starts_with(begin)) {
+            if path.is_file() && LICENCE_FILE_PREFIXES.iter().any(|prefix| file.starts_with(prefix))
+            {
                 let text = std::fs::read(&path).map_err(|e| format!("{}: {e}", path.display()))?;
                 files.push(String::from_utf8_lossy(&text).replace("\r\n", "\n").trim().to_owned());
             }

@@ -30,10 +30,10 @@ impl Release {
 
 /// Returns `SOURCE_DATE_EPOCH` if set, or else the time of the last commit.
 fn date() -> Result<u64, String> {
-    if let Ok(given) = std::env::var("SOURCE_DATE_EPOCH") {
-        return given
+    if let Ok(value) = std::env::var("SOURCE_DATE_EPOCH") {
+        return value
             .parse()
-            .map_err(|_| format!("SOURCE_DATE_EPOCH={given} is not a number of seconds"));
+            .map_err(|_| format!("SOURCE_DATE_EPOCH={value} is not a number of seconds"));
     }
     let git = Command::new("git")
         .args(["log", "-1", "--format=%ct"])

@@ -31,10 +31,10 @@ pub(super) fn write(members: &[Member], date: u64) -> io::Result<Vec<u8>> {
     sorted.sort_by(|a, b| a.path.cmp(&b.path));
     let mut folders = BTreeSet::new();
     for member in sorted {
-        let mut above: Vec<&Path> = Path::new(&member.path).ancestors().skip(1).collect();
+        let mut parents: Vec<&Path> = Path::new(&member.path).ancestors().skip(1).collect();
         // The last one is the root itself.
-        above.pop();
-        for folder in above.into_iter().rev().filter(|folder| folders.insert(folder.to_owned())) {
+        parents.pop();
+        for folder in parents.into_iter().rev().filter(|folder| folders.insert(folder.to_owned())) {
             add(&mut archive, folder, EntryType::Directory, 0o755, &[], date)?;
         }
         let path = Path::new(&member.path);
@@ -45,9 +45,9 @@ pub(super) fn write(members: &[Member], date: u64) -> io::Result<Vec<u8>> {
 
 /// Compresses one file as Debian requires for manual pages.
 pub(super) fn gzip(bytes: &[u8]) -> io::Result<Vec<u8>> {
-    let mut packer = GzBuilder::new().write(Vec::new(), Compression::best());
-    packer.write_all(bytes)?;
-    packer.finish()
+    let mut encoder = GzBuilder::new().write(Vec::new(), Compression::best());
+    encoder.write_all(bytes)?;
+    encoder.finish()
 }
 
 fn add(

@@ -13,9 +13,10 @@ use super::*;
 type Files = BTreeMap<String, (u64, u64, u32, Option<Vec<u8>>)>;
 
 fn release() -> Release {
-    let needs =
+    let symbol_versions =
         BTreeMap::from([("GCC".to_owned(), vec![4, 2, 0]), ("GLIBC".to_owned(), vec![2, 34])]);
-    let executable = Executable { machine: "x86_64", debian_architecture: "amd64", needs };
+    let executable =
+        Executable { machine: "x86_64", debian_architecture: "amd64", symbol_versions };
     Release { version: "1.2.3".to_owned(), date: 1_700_000_000, executable }
 }
 
@@ -68,8 +69,8 @@ fn deb_uses_consul_paths_and_root_ownership() {
         let expected = if bytes.is_none() || path == "usr/bin/consul" { 0o755 } else { 0o644 };
         assert_eq!((*user, *group, *mode), (0, 0, expected), "{path}");
         // dpkg creates only directories that have their own entry.
-        if let Some((above, _)) = path.rsplit_once('/') {
-            assert!(files.contains_key(above), "{path}");
+        if let Some((parent, _)) = path.rsplit_once('/') {
+            assert!(files.contains_key(parent), "{path}");
         }
     }
     assert_eq!(files["usr/bin/consul"].3.as_deref(), Some(&b"the binary"[..]));
@@ -95,8 +96,8 @@ fn deb_uses_consul_paths_and_root_ownership() {
 #[test]
 fn deb_replaces_consul_and_declares_dependencies() {
     let [(_, deb), _] = packed();
-    let (about, files) = open_deb(&deb);
-    let control = String::from_utf8(about["control"].3.clone().unwrap()).unwrap();
+    let (control_files, files) = open_deb(&deb);
+    let control = String::from_utf8(control_files["control"].3.clone().unwrap()).unwrap();
     for field in [
         "Package: proconsul",
         "Version: 1.2.3",
@@ -124,8 +125,8 @@ fn packaged_docs_have_no_broken_links() {
             let is_page = (link.ends_with(".md") || link.ends_with(".png")) && !link.contains(':');
             // Pages for contributors may link to files of the repository outside the manual.
             let leaves_manual = path.contains("/internals/") && link.starts_with("../../");
-            let there = files.contains_key(&resolve_link(path, link));
-            assert!(there || !is_page || leaves_manual, "{path}: {link}");
+            let exists = files.contains_key(&resolve_link(path, link));
+            assert!(exists || !is_page || leaves_manual, "{path}: {link}");
         }
     }
 }
@@ -147,9 +148,9 @@ fn resolve_link(page: &str, link: &str) -> String {
 #[test]
 fn maintainer_scripts_are_valid_executable_shell() {
     let [(_, deb), _] = packed();
-    let (about, _) = open_deb(&deb);
+    let (control_files, _) = open_deb(&deb);
     for name in deb::SCRIPTS {
-        let (_, _, mode, bytes) = &about[name];
+        let (_, _, mode, bytes) = &control_files[name];
         assert_eq!(*mode, 0o755, "{name}");
         let mut shell = Command::new("sh").arg("-n").stdin(Stdio::piped()).spawn().unwrap();
         let mut input = shell.stdin.take().unwrap();
@@ -179,10 +180,10 @@ fn archives_are_reproducible() {
 
 #[test]
 fn accepts_only_binary_option() {
-    let given = |line| given(&arguments::words(line));
-    assert_eq!(given(""), Ok(None));
-    assert_eq!(given("--binary x/consul"), Ok(Some(PathBuf::from("x/consul"))));
+    let parse = |line| binary_argument(&arguments::words(line));
+    assert_eq!(parse(""), Ok(None));
+    assert_eq!(parse("--binary x/consul"), Ok(Some(PathBuf::from("x/consul"))));
     for line in ["x", "--binary", "--version=1", "--binary=a --binary=b"] {
-        assert!(given(line).is_err(), "{line}");
+        assert!(parse(line).is_err(), "{line}");
     }
 }

@@ -10,7 +10,7 @@ use super::traps::Page;
 pub(super) const EXEMPT: &[&str] = &[];
 
 /// Names of documents outside the repository, whose numbered sections must not be cited.
-const ABSENT: [&str; 13] = [
+const EXTERNAL_DOCUMENTS: [&str; 13] = [
     "acl",
     "agent-protocol",
     "api-tests",
@@ -53,11 +53,13 @@ fn unresolved(comment: &Comment, files: &[SourceFile]) -> Vec<(usize, String)> {
     let mut found = Vec::new();
     let mut before = "";
     for (offset, word) in words(&comment.text) {
-        if is_section(word) && ABSENT.contains(&&*before.to_lowercase()) {
+        if is_section(word) && EXTERNAL_DOCUMENTS.contains(&&*before.to_lowercase()) {
             found.push((
                 offset,
-                format!("cites \"{before} {word}\", which is not in the repository: state the \
-                     reason instead"),
+                format!(
+                    "cites \"{before} {word}\", which is not in the repository: state the \
+                     reason instead"
+                ),
             ));
         } else if let Some((traps, row)) = trap(word)
             && !has_row(files, traps, row)
@@ -104,14 +106,14 @@ fn trap(word: &str) -> Option<(&'static str, &str)> {
 
 fn has_row(files: &[SourceFile], traps: &str, id: &str) -> bool {
     let row = format!("| {id} |");
-    text_of(files, traps).is_some_and(|text| text.lines().any(|line| line.starts_with(&row)))
+    file_text(files, traps).is_some_and(|text| text.lines().any(|line| line.starts_with(&row)))
 }
 
 /// Returns the problem with a cited page, if any. A heading may follow after `#`, or in quotes in
 /// `rest`, which starts with the word.
 fn page(word: &str, rest: &str, files: &[SourceFile]) -> Option<String> {
     let (path, anchor) = word.split_once('#').map_or((word, None), |(path, a)| (path, Some(a)));
-    let Some(text) = text_of(files, path) else {
+    let Some(text) = file_text(files, path) else {
         return Some(format!("cites {path}, which does not exist"));
     };
     let after = rest[word.len()..].trim_start_matches('`').strip_prefix(',').map(str::trim_start);
@@ -122,7 +124,7 @@ fn page(word: &str, rest: &str, files: &[SourceFile]) -> Option<String> {
     (!known).then(|| format!("cites {path}, which has no heading \"{heading}\""))
 }
 
-fn text_of<'a>(files: &'a [SourceFile], path: &str) -> Option<&'a str> {
+fn file_text<'a>(files: &'a [SourceFile], path: &str) -> Option<&'a str> {
     files.iter().find(|f| f.path == path).map(|f| f.text.as_str())
 }
 

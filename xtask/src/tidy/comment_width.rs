@@ -4,7 +4,7 @@ use super::Finding;
 use super::comments::comments;
 use super::files::SourceFile;
 
-const COLUMNS: usize = 100;
+const MAX_COLUMNS: usize = 100;
 
 /// Crates that are exempt from this rule. Do not add entries.
 pub(super) const EXEMPT: &[&str] = &[];
@@ -23,7 +23,7 @@ pub(super) fn check(files: &[SourceFile], exempt: &[&str]) -> Vec<Finding> {
                 Some(at) => used[at] = true,
                 None => findings.push(Finding::new(
                     format!("{}:{number}", file.path),
-                    format!("a comment goes beyond column {COLUMNS}: wrap it"),
+                    format!("a comment goes beyond column {MAX_COLUMNS}: wrap it"),
                 )),
             }
         }
@@ -37,14 +37,14 @@ pub(super) fn check(files: &[SourceFile], exempt: &[&str]) -> Vec<Finding> {
 
 /// One long word, such as an address, cannot be wrapped.
 fn is_too_wide(line: &str) -> bool {
-    line.chars().count() > COLUMNS && line.split_whitespace().count() > 2
+    line.chars().count() > MAX_COLUMNS && line.split_whitespace().count() > 2
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn places(text: &str, exempt: &[&str]) -> Vec<String> {
+    fn locations(text: &str, exempt: &[&str]) -> Vec<String> {
         let file = SourceFile::new("crates/pure/a/src/b.rs", text);
         check(&[file], exempt).into_iter().map(|finding| finding.place).collect()
     }
@@ -52,26 +52,26 @@ mod tests {
     #[test]
     fn reports_overlong_comment() {
         let fits = format!("// {}é\n", "x ".repeat(48));
-        assert_eq!(fits.trim_end().chars().count(), COLUMNS);
-        assert_eq!(places(&fits, &[]), [""; 0]);
+        assert_eq!(fits.trim_end().chars().count(), MAX_COLUMNS);
+        assert_eq!(locations(&fits, &[]), [""; 0]);
         let wide = format!("/// Short.\n/// {}xx\n", "x ".repeat(48));
-        assert_eq!(places(&wide, &[]), ["crates/pure/a/src/b.rs:2"]);
-        assert_eq!(places(&format!("let a = 1; {wide}"), &[]).len(), 1);
+        assert_eq!(locations(&wide, &[]), ["crates/pure/a/src/b.rs:2"]);
+        assert_eq!(locations(&format!("let a = 1; {wide}"), &[]).len(), 1);
     }
 
     #[test]
     fn literals_and_single_words_may_be_wide() {
         let words = "x ".repeat(60);
-        assert_eq!(places(&format!("let a = \"// {words}\";\n"), &[]), [""; 0]);
-        assert_eq!(places(&format!("// https://{}\n", "x".repeat(120)), &[]), [""; 0]);
+        assert_eq!(locations(&format!("let a = \"// {words}\";\n"), &[]), [""; 0]);
+        assert_eq!(locations(&format!("// https://{}\n", "x".repeat(120)), &[]), [""; 0]);
     }
 
     #[test]
     fn exemption_is_per_crate_and_must_be_used() {
         let wide = format!("// {}\n", "x ".repeat(60));
-        assert_eq!(places(&wide, &["crates/pure/a"]), [""; 0]);
-        assert_eq!(places(&wide, &["crates/pure"]).len(), 0);
-        assert_eq!(places(&wide, &["crates/pure/ab"]).len(), 2);
-        assert_eq!(places("// fine\n", &["crates/pure/a"]), ["crates/pure/a"]);
+        assert_eq!(locations(&wide, &["crates/pure/a"]), [""; 0]);
+        assert_eq!(locations(&wide, &["crates/pure"]).len(), 0);
+        assert_eq!(locations(&wide, &["crates/pure/ab"]).len(), 2);
+        assert_eq!(locations("// fine\n", &["crates/pure/a"]), ["crates/pure/a"]);
     }
 }

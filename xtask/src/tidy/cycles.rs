@@ -15,7 +15,7 @@ const NESTED: [&str; 1] = ["crates/pure/state/src/apply"];
 
 pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
     let mut crates: BTreeMap<&str, Vec<(&str, String)>> = BTreeMap::new();
-    for file in files.iter().filter(|f| f.is_rust() && !inner_test(&f.path)) {
+    for file in files.iter().filter(|f| f.is_rust() && !is_test_file(&f.path)) {
         let nested = NESTED.iter().filter_map(|module| {
             Some((*module, file.path.strip_prefix(module)?.strip_prefix('/')?))
         });
@@ -26,16 +26,14 @@ pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (krate, sources) in crates {
         if let Some(cycle) = find_cycle(&imports(&sources)) {
-            findings.push(Finding::new(
-                krate,
-                format!("module import cycle: {}", cycle.join(" → ")),
-            ));
+            findings
+                .push(Finding::new(krate, format!("module import cycle: {}", cycle.join(" → "))));
         }
     }
     findings
 }
 
-fn inner_test(path: &str) -> bool {
+fn is_test_file(path: &str) -> bool {
     path.ends_with("/tests.rs")
         || path.split_once("/src/").is_some_and(|(_, rest)| rest.contains("tests/"))
 }
@@ -45,14 +43,14 @@ fn imports(sources: &[(&str, String)]) -> Imports {
     let modules: BTreeSet<String> =
         sources.iter().filter_map(|(path, _)| module_of(path)).collect();
     let root = sources.iter().find(|(path, _)| *path == "lib.rs" || *path == "main.rs");
-    let passed_on = root.map(|(_, text)| passed_on(text, &modules)).unwrap_or_default();
+    let reexports = root.map(|(_, text)| reexports(text, &modules)).unwrap_or_default();
     let mut imports = Imports::new();
     for (path, text) in sources {
         let Some(module) = module_of(path) else { continue };
         let targets = imports.entry(module.clone()).or_default();
         for name in names_from_root(text, depth(path)) {
             let target =
-                if modules.contains(&name) { Some(name) } else { passed_on.get(&name).cloned() };
+                if modules.contains(&name) { Some(name) } else { reexports.get(&name).cloned() };
             targets.extend(target.filter(|target| *target != module));
         }
     }
@@ -71,7 +69,7 @@ fn depth(path: &str) -> usize {
 }
 
 /// Maps each name that the crate root re-exports to its module.
-fn passed_on(root: &str, modules: &BTreeSet<String>) -> BTreeMap<String, String> {
+fn reexports(root: &str, modules: &BTreeSet<String>) -> BTreeMap<String, String> {
     let mut names = BTreeMap::new();
     for statement in root.split(';') {
         let Some((_, tree)) =
@@ -92,13 +90,13 @@ fn passed_on(root: &str, modules: &BTreeSet<String>) -> BTreeMap<String, String>
 /// First path segments below the crate root that the code names, by `crate::` or by enough
 /// `super::`.
 fn names_from_root(text: &str, depth: usize) -> BTreeSet<String> {
-    let climb = "super::".repeat(depth);
+    let super_prefix = "super::".repeat(depth);
     let mut names = BTreeSet::new();
-    for (prefix, exact) in [("crate::", true), (climb.as_str(), false)] {
+    for (prefix, exact) in [("crate::", true), (super_prefix.as_str(), false)] {
         for (at, _) in text.match_indices(prefix) {
             let before = &text[..at];
-            let goes_on = before.ends_with(is_word) || (exact && before.ends_with('$'));
-            if !goes_on && (exact || !before.ends_with("::")) {
+            let is_mid_path = before.ends_with(is_word) || (exact && before.ends_with('$'));
+            if !is_mid_path && (exact || !before.ends_with("::")) {
                 names.extend(heads(&text[at + prefix.len()..]));
             }
         }

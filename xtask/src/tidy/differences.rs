@@ -18,20 +18,20 @@ fn check_document(files: &[SourceFile], path: &str) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (number, line) in document.text.lines().enumerate() {
         let Some((class, test)) = row(line) else { continue };
-        let place = format!("{path}:{}", number + 1);
+        let location = format!("{path}:{}", number + 1);
         if !CLASSES.iter().any(|known| class.starts_with(known)) {
             findings.push(Finding::new(
-                &place,
+                &location,
                 format!("class `{class}` is none of {}", CLASSES.join(", ")),
             ));
         }
         let names: Vec<&str> = test.split('`').skip(1).step_by(2).collect();
         if names.is_empty() {
-            findings.push(Finding::new(&place, "names no test"));
+            findings.push(Finding::new(&location, "names no test"));
         }
         for name in names.iter().filter(|name| !test_exists(files, name)) {
             findings.push(Finding::new(
-                &place,
+                &location,
                 format!("names the test `{name}`, which does not exist"),
             ));
         }

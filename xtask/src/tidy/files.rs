@@ -51,8 +51,11 @@ pub(crate) fn read_all(root: &Path) -> Result<Vec<SourceFile>, String> {
         .output()
         .map_err(|e| format!("tidy: cannot run git: {e}"))?;
     if !output.status.success() {
-        let why = String::from_utf8_lossy(&output.stderr);
-        return Err(format!("tidy: git ls-files failed (it needs a git checkout): {}", why.trim()));
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        return Err(format!(
+            "tidy: git ls-files failed (it needs a git checkout): {}",
+            stderr.trim()
+        ));
     }
     let listing = String::from_utf8_lossy(&output.stdout).into_owned();
     let paths: BTreeSet<&str> = listing.split('\0').filter(|path| !path.is_empty()).collect();

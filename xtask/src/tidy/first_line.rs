@@ -4,14 +4,14 @@ use super::Finding;
 use super::files::SourceFile;
 
 pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
-    let silent = |f: &&SourceFile| f.is_rust() && !says_something(&f.text);
+    let is_undocumented = |f: &&SourceFile| f.is_rust() && !has_module_doc(&f.text);
     let finding = |f: &SourceFile| {
         Finding::new(&f.path, "start the file with a `//!` comment that states its purpose")
     };
-    files.iter().filter(silent).map(finding).collect()
+    files.iter().filter(is_undocumented).map(finding).collect()
 }
 
-fn says_something(text: &str) -> bool {
+fn has_module_doc(text: &str) -> bool {
     let first = text.lines().next().unwrap_or_default();
     first.strip_prefix("//! ").is_some_and(|words| words.trim().len() > 3)
 }

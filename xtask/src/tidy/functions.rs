@@ -5,8 +5,8 @@ use super::files::SourceFile;
 use super::length::percentile;
 use super::mask::{item_end, line_of, mask};
 
-const NEARLY_ALL: usize = 80;
-const CAP: usize = 120;
+const MAX_P99_LINES: usize = 80;
+const MAX_LINES: usize = 120;
 
 /// Functions that may be longer than the cap, as `path::name`, each with its reason.
 pub(super) const ALLOWED: &[(&str, &str)] = &[];
@@ -26,7 +26,7 @@ pub(super) fn check(files: &[SourceFile], allowed: &[(&str, &str)]) -> Vec<Findi
     for file in files.iter().filter(|f| f.is_rust()) {
         for function in functions(&file.text) {
             lengths.push(function.lines);
-            if function.lines <= CAP {
+            if function.lines <= MAX_LINES {
                 continue;
             }
             let key = format!("{}::{}", file.path, function.name);
@@ -37,21 +37,22 @@ pub(super) fn check(files: &[SourceFile], allowed: &[(&str, &str)]) -> Vec<Findi
             findings.push(Finding::new(
                 format!("{}:{}", file.path, function.line),
                 format!(
-                    "fn {} has {} lines, the maximum is {CAP}: split it",
+                    "fn {} has {} lines, the maximum is {MAX_LINES}: split it",
                     function.name, function.lines
                 ),
             ));
         }
     }
     for (name, _) in allowed.iter().filter(|(name, _)| !used.iter().any(|u| u == name)) {
-        findings.push(Finding::new(*name, "remove the unused exemption from the function length rule"));
+        findings
+            .push(Finding::new(*name, "remove the unused exemption from the function length rule"));
     }
     lengths.sort_unstable();
     let p99 = percentile(&lengths, 99);
-    if p99 > NEARLY_ALL {
+    if p99 > MAX_P99_LINES {
         findings.push(Finding::new(
             "crates",
-            format!("p99 of function lengths is {p99}, the target is {NEARLY_ALL}"),
+            format!("p99 of function lengths is {p99}, the target is {MAX_P99_LINES}"),
         ));
     }
     findings
@@ -81,7 +82,7 @@ fn functions(source: &str) -> Vec<Function> {
 mod tests {
     use super::*;
 
-    fn of(lines: usize) -> String {
+    fn source_with_function(lines: usize) -> String {
         format!(
             "trait T {{ fn without_body(&self); }}\nfn long() {{\n{}}}\n",
             "    \"{\";\n".repeat(lines - 2)
@@ -91,7 +92,7 @@ mod tests {
     #[test]
     fn reports_overlong_function_unless_allowed() {
         let mut text = "fn short() {}\n".repeat(200);
-        text.push_str(&of(121));
+        text.push_str(&source_with_function(121));
         let files = [SourceFile::new("crates/a/src/lib.rs", &text)];
         let findings = check(&files, &[]);
         assert_eq!(findings.len(), 1);
@@ -102,13 +103,13 @@ mod tests {
 
     #[test]
     fn most_functions_must_be_short() {
-        let files = [SourceFile::new("crates/a/src/lib.rs", &of(90))];
+        let files = [SourceFile::new("crates/a/src/lib.rs", &source_with_function(90))];
         assert!(check(&files, &[])[0].text.contains("p99"));
     }
 
     #[test]
     fn ignores_declaration_without_body() {
-        let found = functions(&of(10));
+        let found = functions(&source_with_function(10));
         assert_eq!(found, [Function { name: "long".to_owned(), line: 2, lines: 10 }]);
     }
 }

@@ -16,7 +16,7 @@ pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
     };
     let (mut findings, mut named) = (Vec::new(), BTreeSet::new());
     for (number, line) in document.text.lines().enumerate() {
-        let Some([tests, defence, said]) = row(line) else { continue };
+        let Some([tests, defence, failure]) = row(line) else { continue };
         let mut finding =
             |text| findings.push(Finding::new(format!("{DOCUMENT}:{}", number + 1), text));
         if quoted(tests).next().is_none() {
@@ -28,7 +28,7 @@ pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
             }
             named.insert(test);
         }
-        if defence.is_empty() || said.is_empty() {
+        if defence.is_empty() || failure.is_empty() {
             finding("lacks the defense, or the test's failure without it".to_owned());
         }
         for name in crates(defence) {
@@ -55,9 +55,9 @@ pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
 fn row(line: &str) -> Option<[&str; 3]> {
     let cells: Vec<&str> =
         line.trim().strip_prefix('|')?.strip_suffix('|')?.split(" | ").map(str::trim).collect();
-    let [case, tests, defence, said] = cells.as_slice() else { return None };
+    let [case, tests, defence, failure] = cells.as_slice() else { return None };
     let heading = case.eq_ignore_ascii_case("case") || case.starts_with("---");
-    (!heading).then_some([*tests, *defence, *said])
+    (!heading).then_some([*tests, *defence, *failure])
 }
 
 /// Yields the crates that a defense names, each written as a code span before a colon.

@@ -133,8 +133,8 @@ pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
             continue;
         };
         for (line, name) in manifest.dependencies {
-            let ours = LAYERS.iter().any(|(known, _)| *known == name);
-            if ours && !allowed.contains(&name) {
+            let is_workspace_crate = LAYERS.iter().any(|(known, _)| *known == name);
+            if is_workspace_crate && !allowed.contains(&name) {
                 let text = format!(
                     "{} may not import {name}: imports point to a lower layer only",
                     manifest.name

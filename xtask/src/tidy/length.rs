@@ -5,9 +5,9 @@ use std::fmt;
 use super::Finding;
 use super::files::SourceFile;
 
-const MEDIAN: usize = 150;
-const NINTH_DECILE: usize = 350;
-const CAP: usize = 600;
+const MAX_MEDIAN_LINES: usize = 150;
+const MAX_P90_LINES: usize = 350;
+const MAX_LINES: usize = 600;
 
 /// Files that may be longer than the cap, each with its reason.
 pub(super) const ALLOWED: &[(&str, &str)] = &[];
@@ -16,7 +16,7 @@ pub(super) const ALLOWED: &[(&str, &str)] = &[];
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Summary {
     median: usize,
-    ninth_decile: usize,
+    p90: usize,
     longest: usize,
 }
 
@@ -27,7 +27,7 @@ impl Summary {
         lengths.sort_unstable();
         Self {
             median: percentile(&lengths, 50),
-            ninth_decile: percentile(&lengths, 90),
+            p90: percentile(&lengths, 90),
             longest: lengths.last().copied().unwrap_or(0),
         }
     }
@@ -35,8 +35,8 @@ impl Summary {
 
 impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { median, ninth_decile, longest } = self;
-        write!(f, "product code: median {median} lines, p90 {ninth_decile}, longest {longest}")
+        let Self { median, p90, longest } = self;
+        write!(f, "product code: median {median} lines, p90 {p90}, longest {longest}")
     }
 }
 
@@ -51,24 +51,27 @@ pub(super) fn check(files: &[SourceFile], allowed: &[(&str, &str)]) -> Vec<Findi
     for file in files.iter().filter(|f| f.is_rust()) {
         let lines = file.text.lines().count();
         let exempt = allowed.iter().any(|(path, _)| *path == file.path);
-        if lines > CAP && !exempt {
+        if lines > MAX_LINES && !exempt {
             findings.push(Finding::new(
                 &file.path,
-                format!("{lines} lines, the maximum is {CAP}: extract a type or move a table"),
+                format!(
+                    "{lines} lines, the maximum is {MAX_LINES}: extract a type or move a table"
+                ),
             ));
         }
     }
     for (path, _) in allowed {
-        let long = |f: &SourceFile| f.path == *path && f.text.lines().count() > CAP;
+        let long = |f: &SourceFile| f.path == *path && f.text.lines().count() > MAX_LINES;
         if !files.iter().any(long) {
-            findings.push(Finding::new(*path, "remove the unused exemption from the file length rule"));
+            findings
+                .push(Finding::new(*path, "remove the unused exemption from the file length rule"));
         }
     }
     let summary = Summary::of(files);
-    if summary.median > MEDIAN || summary.ninth_decile > NINTH_DECILE {
+    if summary.median > MAX_MEDIAN_LINES || summary.p90 > MAX_P90_LINES {
         findings.push(Finding::new(
             "crates",
-            format!("{summary}; the targets are {MEDIAN} and {NINTH_DECILE}"),
+            format!("{summary}; the targets are {MAX_MEDIAN_LINES} and {MAX_P90_LINES}"),
         ));
     }
     findings

@@ -12,8 +12,9 @@ pub(super) fn check(files: &[SourceFile], exists: impl Fn(&str) -> bool) -> Vec<
         for (number, line) in prose_lines(&file.text) {
             for link in links(line) {
                 if let Err(problem) = resolve(file, &link, files, &exists) {
-                    let place = format!("{}:{number}", file.path);
-                    findings.push(Finding::new(place, format!("broken link `{link}`: {problem}")));
+                    let location = format!("{}:{number}", file.path);
+                    findings
+                        .push(Finding::new(location, format!("broken link `{link}`: {problem}")));
                 }
             }
         }

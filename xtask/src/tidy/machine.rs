@@ -21,13 +21,16 @@ pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
     // Cargo writes the lock file, and with it the registry's name.
     for file in files.iter().filter(|f| f.path != "Cargo.lock") {
         for (number, line) in file.text.lines().enumerate() {
-            let place = || format!("{}:{}", file.path, number + 1);
+            let location = || format!("{}:{}", file.path, number + 1);
             if let Some(path) = PATHS.iter().find(|path| names_path(line, path)) {
-                findings
-                    .push(Finding::new(place(), format!("contains a machine-specific path ({path}…)")));
+                findings.push(Finding::new(
+                    location(),
+                    format!("contains a machine-specific path ({path}…)"),
+                ));
             }
             if let Some(host) = HOSTS.iter().find(|host| line.contains(**host)) {
-                findings.push(Finding::new(place(), format!("names a package registry ({host})")));
+                findings
+                    .push(Finding::new(location(), format!("names a package registry ({host})")));
             }
         }
     }

@@ -8,7 +8,7 @@ const BANNED: [&str; 10] = [
 ];
 
 /// Modules whose banned name is dictated by an external format, each with its reason.
-const GIVEN: &[(&str, &str)] = &[(
+const ALLOWED: &[(&str, &str)] = &[(
     "crates/pure/wire/src/common.rs",
     "named after the protobuf package hashicorp.consul.internal.common",
 )];
@@ -16,9 +16,9 @@ const GIVEN: &[(&str, &str)] = &[(
 pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
     let mut findings = Vec::new();
     for file in files.iter().filter(|f| f.is_rust()) {
-        let without = file.path.trim_end_matches(".rs");
-        let banned = without.split('/').find(|part| BANNED.contains(part));
-        if let Some(name) = banned.filter(|_| !GIVEN.iter().any(|(path, _)| *path == file.path)) {
+        let stem = file.path.trim_end_matches(".rs");
+        let banned = stem.split('/').find(|part| BANNED.contains(part));
+        if let Some(name) = banned.filter(|_| !ALLOWED.iter().any(|(path, _)| *path == file.path)) {
             findings.push(Finding::new(
                 &file.path,
                 format!("`{name}` is not allowed as a name: name the module after its contents"),
@@ -40,6 +40,6 @@ mod tests {
         assert_eq!(found("crates/core/src/lib.rs"), 1);
         assert_eq!(found("crates/a/src/utility_bill.rs"), 0);
         assert_eq!(found("docs/misc/notes.md"), 0);
-        assert_eq!(found(GIVEN[0].0), 0);
+        assert_eq!(found(ALLOWED[0].0), 0);
     }
 }

@@ -15,8 +15,9 @@ pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
     for (offset, name) in quoted(&document.text) {
         for path in expand(name).iter().filter(|path| is_path(path)) {
             if !exists(files, path) {
-                let place = format!("ARCHITECTURE.md:{}", line_of(&document.text, offset));
-                findings.push(Finding::new(place, format!("names `{path}`, which does not exist")));
+                let location = format!("ARCHITECTURE.md:{}", line_of(&document.text, offset));
+                findings
+                    .push(Finding::new(location, format!("names `{path}`, which does not exist")));
             }
         }
     }

@@ -21,7 +21,7 @@ const EXEMPT: &[(&str, &str, &str)] = &[
 pub(super) fn check(root: &Path, files: &[SourceFile]) -> Result<Vec<Finding>, String> {
     let mut findings = Vec::new();
     for package in pure_packages(files) {
-        findings.extend(judge(package, &tree(root, package)?, EXEMPT));
+        findings.extend(check_tree(package, &tree(root, package)?, EXEMPT));
     }
     Ok(findings)
 }
@@ -37,12 +37,12 @@ fn tree(root: &Path, package: &str) -> Result<String, String> {
     if output.status.success() {
         Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     } else {
-        let why = String::from_utf8_lossy(&output.stderr);
-        Err(format!("tidy: cargo tree --package {package}: {}", why.trim()))
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        Err(format!("tidy: cargo tree --package {package}: {}", stderr.trim()))
     }
 }
 
-fn judge(package: &str, tree: &str, exempt: &[(&str, &str, &str)]) -> Vec<Finding> {
+fn check_tree(package: &str, tree: &str, exempt: &[(&str, &str, &str)]) -> Vec<Finding> {
     let linked: Vec<&str> = tree.lines().filter_map(|line| line.split(' ').next()).collect();
     let mut findings = Vec::new();
     for banned in BANNED {
@@ -68,15 +68,15 @@ mod tests {
 
     #[test]
     fn reports_runtime_dependency_of_pure_crate() {
-        let findings = judge("model", TREE, &[]);
+        let findings = check_tree("model", TREE, &[]);
         assert_eq!(findings.len(), 1);
         assert!(findings[0].text.contains("tokio"));
     }
 
     #[test]
     fn exemption_is_per_package_and_must_be_used() {
-        assert_eq!(judge("model", TREE, &[("model", "tokio", "x")]), []);
-        assert_eq!(judge("model", TREE, &[("state", "tokio", "x")]).len(), 1);
-        assert_eq!(judge("model", "model v0.1.0\n", &[("model", "tokio", "x")]).len(), 1);
+        assert_eq!(check_tree("model", TREE, &[("model", "tokio", "x")]), []);
+        assert_eq!(check_tree("model", TREE, &[("state", "tokio", "x")]).len(), 1);
+        assert_eq!(check_tree("model", "model v0.1.0\n", &[("model", "tokio", "x")]).len(), 1);
     }
 }

@@ -35,8 +35,8 @@ pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
 fn is_real_sleep(masked: &str, at: usize) -> bool {
     let before = &masked[..at];
     let virtual_time = masked.contains("start_paused") || masked.contains("time::pause(");
-    let own_word = before.ends_with(|c: char| c.is_alphanumeric() || c == '_');
-    !own_word && (before.ends_with("thread::") || !virtual_time)
+    let is_other_identifier = before.ends_with(|c: char| c.is_alphanumeric() || c == '_');
+    !is_other_identifier && (before.ends_with("thread::") || !virtual_time)
 }
 
 #[cfg(test)]

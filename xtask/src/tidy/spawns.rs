@@ -6,10 +6,7 @@ use super::mask::{line_of, mask, without_tests};
 
 /// Files that may call it, each with its reason.
 const ALLOWED: &[(&str, &str)] = &[
-    (
-        "crates/shell/raft/src/rt.rs",
-        "the runtime wrapper; callers keep the handle or a task set",
-    ),
+    ("crates/shell/raft/src/rt.rs", "the runtime wrapper; callers keep the handle or a task set"),
     ("crates/shell/cli/src/client/request.rs", "a command's own runtime ends with the command"),
 ];
 
@@ -21,9 +18,9 @@ pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
             continue;
         }
         for (at, _) in code.match_indices("tokio::spawn(") {
-            let place = format!("{}:{}", file.path, line_of(&code, at));
+            let location = format!("{}:{}", file.path, line_of(&code, at));
             findings.push(Finding::new(
-                place,
+                location,
                 "spawn in a task set that drains, or through `raft::rt`",
             ));
         }

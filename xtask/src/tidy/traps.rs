@@ -10,22 +10,22 @@ pub(super) struct Page {
     /// Prefix of an ID when a test cites it.
     pub(super) name: &'static str,
     /// Number of rows for each ID letter. No two pages share a letter.
-    lists: &'static [(char, usize)],
+    row_counts: &'static [(char, usize)],
 }
 
 const PAGES: [Page; 2] = [
     Page {
         path: "docs/internals/peering-tests.md",
         name: "peering",
-        lists: &[('T', 45), ('I', 40)],
+        row_counts: &[('T', 45), ('I', 40)],
     },
-    Page { path: "docs/internals/acl-tests.md", name: "acl", lists: &[('A', 60)] },
+    Page { path: "docs/internals/acl-tests.md", name: "acl", row_counts: &[('A', 60)] },
 ];
 const CLASSES: [&str; 4] = ["test", "later:", "by hand:", "out of scope:"];
 
 /// A row of the table.
 struct Row<'a> {
-    place: String,
+    location: String,
     id: &'a str,
     class: &'a str,
     tests: Vec<&'a str>,
@@ -38,7 +38,7 @@ pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
 impl Page {
     /// The page whose ids begin with this letter.
     pub(super) fn of(letter: char) -> Option<&'static Self> {
-        PAGES.iter().find(|page| page.lists.iter().any(|(known, _)| *known == letter))
+        PAGES.iter().find(|page| page.row_counts.iter().any(|(known, _)| *known == letter))
     }
 
     fn check(&self, files: &[SourceFile]) -> Vec<Finding> {
@@ -47,7 +47,7 @@ impl Page {
         };
         let rows: Vec<Row<'_>> = rows(self.path, &document.text).collect();
         let mut findings = Vec::new();
-        for (letter, count) in self.lists {
+        for (letter, count) in self.row_counts {
             for id in (1..=*count).map(|number| format!("{letter}-{number}")) {
                 let times = rows.iter().filter(|row| row.id == id).count();
                 if times != 1 {
@@ -62,8 +62,8 @@ impl Page {
     }
 
     fn check_row(&self, row: &Row<'_>, files: &[SourceFile], findings: &mut Vec<Finding>) {
-        let Row { place, id, class, tests } = row;
-        let mut finding = |text| findings.push(Finding::new(place, text));
+        let Row { location, id, class, tests } = row;
+        let mut finding = |text| findings.push(Finding::new(location, text));
         if !CLASSES.iter().any(|known| class == known || class.starts_with(&format!("{known} "))) {
             finding(format!("class `{class}` is none of {}", CLASSES.join(", ")));
         }
@@ -91,7 +91,7 @@ fn rows<'a>(path: &'a str, text: &'a str) -> impl Iterator<Item = Row<'a>> {
         let numbered =
             id.split_once('-').is_some_and(|(_, number)| number.parse::<usize>().is_ok());
         numbered.then(|| Row {
-            place: format!("{path}:{}", number + 1),
+            location: format!("{path}:{}", number + 1),
             id,
             class,
             tests: tests.split('`').skip(1).step_by(2).collect(),
@@ -147,7 +147,7 @@ mod tests {
     /// others.
     fn findings(page: &Page, row: &str) -> Vec<String> {
         let mut table = format!("| id | what | class | test |\n| --- | --- | --- | --- |\n{row}\n");
-        let ids = page.lists.iter().flat_map(|(letter, count)| {
+        let ids = page.row_counts.iter().flat_map(|(letter, count)| {
             (1..=*count).map(move |number| format!("{letter}-{number}"))
         });
         for id in ids.skip(1) {

@@ -17,7 +17,7 @@ pub struct Attributes {
 }
 
 impl Attributes {
-    pub(super) fn none() -> Self {
+    pub(super) fn empty() -> Self {
         Self { selectable: Value::Null, fields: &[], values: BTreeMap::new() }
     }
 
@@ -34,7 +34,7 @@ impl Attributes {
     }
 
     /// Replaces every interpolation value with `fake`, for validating templates.
-    pub(super) fn faked(mut self) -> Self {
+    pub(super) fn with_fake_values(mut self) -> Self {
         self.values.values_mut().for_each(|value| "fake".clone_into(value));
         self
     }

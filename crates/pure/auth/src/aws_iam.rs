@@ -13,10 +13,10 @@ use syntax::{
 use super::{Attributes, AwsIdentity, aws_principal};
 use model::{Str, acl::InvalidObject};
 
-const SERVER_ID: &str = "X-Consul-IAM-ServerID";
-const ENTITY: &str = "X-Consul-IAM-GetEntity-";
+const SERVER_ID_HEADER: &str = "X-Consul-IAM-ServerID";
+const ENTITY_HEADER_PREFIX: &str = "X-Consul-IAM-GetEntity-";
 /// API versions of STS and IAM.
-const VERSIONS: [&str; 2] = ["2011-06-15", "2010-05-08"];
+const API_VERSIONS: [&str; 2] = ["2011-06-15", "2010-05-08"];
 
 /// `x-amz-*` headers allowed in a signed request.
 const SIGNED_HEADERS: [&str; 7] = [
@@ -42,7 +42,7 @@ const FIELDS: &[Field] = &[
 pub struct AwsIamSettings {
     principals: Vec<Str>,
     /// `EnableIAMEntityDetails`: callers must also sign a `GetRole` or `GetUser` request.
-    details: bool,
+    entity_details: bool,
     tags: Vec<Str>,
     server_id: Str,
     /// Overrides the endpoint for IAM requests.
@@ -72,7 +72,7 @@ impl AwsIamSettings {
     pub(super) fn read(fields: &mut Fields<'_, '_>) -> Result<Self, InvalidObject> {
         let settings = Self {
             principals: fields.texts("BoundIAMPrincipalARNs"),
-            details: fields.flag("EnableIAMEntityDetails").unwrap_or_default(),
+            entity_details: fields.flag("EnableIAMEntityDetails").unwrap_or_default(),
             tags: fields.texts("IAMEntityTags"),
             server_id: fields.text("ServerIDHeaderValue"),
             iam_endpoint: fields.text("IAMEndpoint"),
@@ -82,21 +82,21 @@ impl AwsIamSettings {
         };
         if settings.principals.is_empty() {
             let text = "BoundIAMPrincipalARNs is required and must have at least 1 entry";
-            return InvalidObject::because(text);
+            return InvalidObject::err(text);
         }
         for arn in &settings.principals {
             if !aws_principal::is_arn(arn) {
-                return InvalidObject::because(format!("Invalid principal ARN: {arn:?}"));
+                return InvalidObject::err(format!("Invalid principal ARN: {arn:?}"));
             }
-            if arn.contains('*') && !settings.details {
-                return InvalidObject::because(
+            if arn.contains('*') && !settings.entity_details {
+                return InvalidObject::err(
                     "Must set EnableIAMEntityDetails=true to use wildcards in BoundIAMPrincipalARNs",
                 );
             }
         }
-        if !settings.tags.is_empty() && !settings.details {
+        if !settings.tags.is_empty() && !settings.entity_details {
             let text = "Must set EnableIAMEntityDetails=true to use IAMUserTags";
-            return InvalidObject::because(text);
+            return InvalidObject::err(text);
         }
         Ok(settings)
     }
@@ -109,7 +109,7 @@ impl AwsIamSettings {
     /// Runs the checks that apply only when the method is written.
     pub(super) fn validate(&self) -> Result<(), InvalidObject> {
         if let Some(arn) = self.ineffective_principal() {
-            return InvalidObject::because(format!(
+            return InvalidObject::err(format!(
                 "Only one wildcard is allowed at the end of the bound IAM principal ARN: {arn:?}"
             ));
         }
@@ -118,7 +118,7 @@ impl AwsIamSettings {
         {
             if !(url.is_empty() || has_prefix(url, "https://") || has_prefix(url, "http://")) {
                 let text = format!("{name} is invalid: it must begin with https:// or http://");
-                return InvalidObject::because(text);
+                return InvalidObject::err(text);
             }
         }
         Ok(())
@@ -144,26 +144,26 @@ impl AwsIamSettings {
             return Err("iam_http_request_method must be POST".to_owned());
         }
         let decoded = |name: &str| decode(name, field(name));
-        let headers = headers_of("iam_request_headers", &decoded("iam_request_headers")?)?;
+        let headers = parse_headers("iam_request_headers", &decoded("iam_request_headers")?)?;
         let body = decoded("iam_request_body")?;
         check_form("iam_request_body", &body, &["GetCallerIdentity"])?;
         // Forward all headers, including those that embed the entity request: the signature covers
         // them.
         let identity = self.request("sts", &decoded("iam_request_url")?, headers, body)?;
-        if !self.details {
+        if !self.entity_details {
             return Ok((identity, None));
         }
         let part = |name: &str| {
-            let wanted = format!("{ENTITY}{name}");
-            single(&identity.headers, &wanted)
-                .ok_or_else(|| format!("missing or repeated header {wanted}"))
+            let header = format!("{ENTITY_HEADER_PREFIX}{name}");
+            single_header(&identity.headers, &header)
+                .ok_or_else(|| format!("missing or repeated header {header}"))
         };
         if part("Method")? != "POST" {
-            return Err(format!("{ENTITY}Method must be POST"));
+            return Err(format!("{ENTITY_HEADER_PREFIX}Method must be POST"));
         }
-        let headers = headers_of(ENTITY, part("Headers")?)?;
+        let headers = parse_headers(ENTITY_HEADER_PREFIX, part("Headers")?)?;
         let body = part("Body")?.to_owned();
-        check_form(ENTITY, &body, &["GetRole", "GetUser"])?;
+        check_form(ENTITY_HEADER_PREFIX, &body, &["GetRole", "GetUser"])?;
         let entity = self.request("iam", part("URL")?, headers, body)?;
         Ok((identity, Some(entity)))
     }
@@ -171,12 +171,12 @@ impl AwsIamSettings {
     fn request(
         &self,
         service: &str,
-        typed: &str,
+        raw_url: &str,
         mut headers: Vec<(String, String)>,
         body: String,
     ) -> Result<SignedRequest, String> {
         self.check_headers(&headers)?;
-        let (host, url) = self.target(service, typed)?;
+        let (host, url) = self.target(service, raw_url)?;
         // `Accept` would let the client choose the format of the response.
         let is_dropped =
             |name: &str| ["host", "accept"].iter().any(|n| name.eq_ignore_ascii_case(n));
@@ -190,36 +190,38 @@ impl AwsIamSettings {
             SIGNED_HEADERS.iter().any(|known| name.eq_ignore_ascii_case(known))
                 || self.allowed_headers.iter().any(|known| name.eq_ignore_ascii_case(known))
         };
-        let foreign =
+        let disallowed =
             headers.iter().find(|(name, _)| has_prefix(name, "x-amz-") && !is_allowed(name));
-        if let Some((name, _)) = foreign {
+        if let Some((name, _)) = disallowed {
             return Err(format!("invalid request header: {name}"));
         }
         if self.server_id.is_empty() {
             return Ok(());
         }
-        if single(headers, SERVER_ID) != Some(&*self.server_id) {
-            return Err(format!("expected {SERVER_ID} to be the method's ServerIDHeaderValue"));
+        if single_header(headers, SERVER_ID_HEADER) != Some(&*self.server_id) {
+            return Err(format!(
+                "expected {SERVER_ID_HEADER} to be the method's ServerIDHeaderValue"
+            ));
         }
         // Anyone could have added an unsigned header. With two `SignedHeaders` lists, AWS might
         // verify the other one.
-        let authorization = single(headers, "Authorization").unwrap_or_default();
+        let authorization = single_header(headers, "Authorization").unwrap_or_default();
         let lists: Vec<&str> = authorization.split("SignedHeaders=").skip(1).collect();
         let signed = match lists[..] {
             [only] => only.split([',', ' ']).next().unwrap_or_default(),
             _ => "",
         };
-        match signed.split(';').any(|name| name.eq_ignore_ascii_case(SERVER_ID)) {
+        match signed.split(';').any(|name| name.eq_ignore_ascii_case(SERVER_ID_HEADER)) {
             true => Ok(()),
-            false => Err(format!("the header {SERVER_ID} is not signed")),
+            false => Err(format!("the header {SERVER_ID_HEADER} is not signed")),
         }
     }
 
     /// Returns the host the request was signed for and the URL to send it to, which is always the
     /// configured endpoint or an AWS host.
-    fn target(&self, service: &str, typed: &str) -> Result<(String, String), String> {
+    fn target(&self, service: &str, raw_url: &str) -> Result<(String, String), String> {
         let invalid = || format!("invalid URL for {}", service.to_uppercase());
-        let (scheme, rest) = typed.split_once("://").unwrap_or(("", typed));
+        let (scheme, rest) = raw_url.split_once("://").unwrap_or(("", raw_url));
         // AWS gives query parameters precedence over the body, and only the body is validated.
         if rest.contains(['?', '#', '@']) {
             return Err(invalid());
@@ -245,9 +247,13 @@ impl AwsIamSettings {
         details: Option<&str>,
     ) -> Result<Attributes, InvalidObject> {
         let identity = AwsIdentity::read(identity, details).map_err(InvalidObject)?;
-        if !self.principals.iter().any(|entry| aws_principal::admits(entry, &identity.arn)) {
+        if !self
+            .principals
+            .iter()
+            .any(|entry| aws_principal::matches_principal(entry, &identity.arn))
+        {
             let text = format!("IAM principal {} is not trusted", identity.arn);
-            return InvalidObject::because(text);
+            return InvalidObject::err(text);
         }
         Ok(self.attributes(&identity))
     }
@@ -269,7 +275,7 @@ impl AwsIamSettings {
             "entity_path": identity.path,
             "entity_tags": tags,
         });
-        if self.details {
+        if self.entity_details {
             values.insert("entity_path".to_owned(), identity.path.clone());
             let tags = tags.into_iter().map(|(name, tag)| (format!("entity_tags.{name}"), tag));
             values.extend(tags);
@@ -286,13 +292,13 @@ fn retries(fields: &mut Fields<'_, '_>) -> u32 {
 }
 
 /// Returns the value of a header that occurs exactly once.
-fn single<'h>(headers: &'h [(String, String)], name: &str) -> Option<&'h str> {
+fn single_header<'h>(headers: &'h [(String, String)], name: &str) -> Option<&'h str> {
     let mut found = headers.iter().filter(|(header, _)| header.eq_ignore_ascii_case(name));
     found.next().filter(|_| found.next().is_none()).map(|(_, value)| value.as_str())
 }
 
 fn has_prefix(name: &str, prefix: &str) -> bool {
-    name.get(..prefix.len()).is_some_and(|begin| begin.eq_ignore_ascii_case(prefix))
+    name.get(..prefix.len()).is_some_and(|start| start.eq_ignore_ascii_case(prefix))
 }
 
 /// Returns `true` for `SERVICE.amazonaws.com`, `SERVICE.REGION.amazonaws.com` and their `-fips`
@@ -317,14 +323,14 @@ fn decode(name: &str, text: &str) -> Result<String, String> {
 }
 
 /// Parses a JSON object that maps header names to a string or a list of strings.
-fn headers_of(name: &str, text: &str) -> Result<Vec<(String, String)>, String> {
+fn parse_headers(name: &str, text: &str) -> Result<Vec<(String, String)>, String> {
     let headers: BTreeMap<String, Value> = serde_json::from_str(text)
         .map_err(|_| format!("{name} is not a JSON object of headers"))?;
     let mut all = Vec::new();
     for (header, value) in headers {
         let values = match &value {
             Value::Array(values) => values.as_slice(),
-            single => std::slice::from_ref(single),
+            scalar => std::slice::from_ref(scalar),
         };
         for value in values {
             let value =
@@ -342,9 +348,9 @@ fn check_form(name: &str, body: &str, actions: &[&str]) -> Result<(), String> {
     for pair in body.split('&') {
         match pair.split_once('=').unwrap_or((pair, "")) {
             ("Action", value) if actions.contains(&value) && action.is_empty() => action = value,
-            ("Version", value) if VERSIONS.contains(&value) => {}
+            ("Version", value) if API_VERSIONS.contains(&value) => {}
             ("RoleName" | "UserName", _) if !actions.contains(&"GetCallerIdentity") => {}
-            (key, value) => return unexpected(&format!("{key}=[{}]", model::shown(value))),
+            (key, value) => return unexpected(&format!("{key}=[{}]", model::sanitize_name(value))),
         }
     }
     if action.is_empty() { Err(format!("{name} error: no Action")) } else { Ok(()) }
@@ -359,13 +365,13 @@ mod tests {
         acl::{AuthMethod, MethodConfig},
     };
 
-    const ANSWER: &str = "<GetCallerIdentityResponse><GetCallerIdentityResult><Arn>arn:aws:sts::123456789012:assumed-role/shop/s1</Arn><UserId>AROA1:s1</UserId><Account>123456789012</Account></GetCallerIdentityResult></GetCallerIdentityResponse>";
+    const RESPONSE: &str = "<GetCallerIdentityResponse><GetCallerIdentityResult><Arn>arn:aws:sts::123456789012:assumed-role/shop/s1</Arn><UserId>AROA1:s1</UserId><Account>123456789012</Account></GetCallerIdentityResult></GetCallerIdentityResponse>";
 
     fn settings(config: Value) -> AwsIamSettings {
         let config = MethodConfig(config.as_object().unwrap().clone());
         let method =
             AuthMethod { kind: "aws-iam".into(), config, ..AuthMethod::new(&Tenancy::default()) };
-        match Method::of(&method) {
+        match Method::parse(&method) {
             Ok(Method::AwsIam(settings)) => settings,
             other => panic!("{other:?}"),
         }
@@ -387,13 +393,13 @@ mod tests {
     #[test]
     fn sends_requests_only_to_aws_or_configured_endpoint() {
         let shop = json!({"BoundIAMPrincipalARNs": ["arn:aws:iam::123456789012:role/shop"]});
-        let open = settings(shop.clone());
+        let default_endpoint = settings(shop.clone());
         let url = |settings: &AwsIamSettings, url: &str| {
             let token = token(url, BODY, json!({"X-Amz-Date": ["now"]}));
             settings.requests(&token).map(|(request, _)| request.url)
         };
         for good in ["https://sts.amazonaws.com/", "https://sts.eu-central-1.amazonaws.com"] {
-            assert!(url(&open, good).is_ok(), "{good}");
+            assert!(url(&default_endpoint, good).is_ok(), "{good}");
         }
         for bad in [
             "http://sts.amazonaws.com/",
@@ -406,19 +412,19 @@ mod tests {
             "https://sts.s3.amazonaws.com/",
             "https://sts.s3-us-west-2.amazonaws.com/",
         ] {
-            assert!(url(&open, bad).is_err(), "{bad}");
+            assert!(url(&default_endpoint, bad).is_err(), "{bad}");
         }
-        let mut own = shop;
-        own["STSEndpoint"] = json!("http://127.0.0.1:1/sts");
-        let own = settings(own);
-        assert_eq!(url(&own, "https://example.com/").unwrap(), "http://127.0.0.1:1/sts/");
-        assert!(url(&own, "https://example.com/?Action=GetSessionToken").is_err());
+        let mut custom = shop;
+        custom["STSEndpoint"] = json!("http://127.0.0.1:1/sts");
+        let custom = settings(custom);
+        assert_eq!(url(&custom, "https://example.com/").unwrap(), "http://127.0.0.1:1/sts/");
+        assert!(url(&custom, "https://example.com/?Action=GetSessionToken").is_err());
         let token = token(
             "https://example.com/",
             BODY,
             json!({"host": "elsewhere", "A": "b", "Accept": "application/json"}),
         );
-        let headers = own.requests(&token).unwrap().0.headers;
+        let headers = custom.requests(&token).unwrap().0.headers;
         let header = |name: &str, value: &str| (name.to_owned(), value.to_owned());
         assert_eq!(headers, [header("A", "b"), header("Host", "example.com")]);
     }
@@ -431,39 +437,40 @@ mod tests {
         }));
         let signed =
             "AWS4-HMAC-SHA256 Credential=x, SignedHeaders=host;x-consul-iam-serverid, Signature=y";
-        let refused = |body: &str, headers: Value| {
+        let error = |body: &str, headers: Value| {
             let token = token("https://sts.amazonaws.com/", body, headers);
             settings.requests(&token).unwrap_err().to_string()
         };
         let good = json!({"Authorization": signed, "X-Consul-IAM-ServerID": "here"});
         let token = token("https://sts.amazonaws.com/", BODY, good.clone());
         assert!(settings.requests(&token).is_ok());
-        let other = refused("Action=GetUser&Version=2011-06-15", good);
+        let other = error("Action=GetUser&Version=2011-06-15", good);
         assert_eq!(other, "iam_request_body error: unexpected value Action=[GetUser]");
-        assert!(refused(BODY, json!({"X-Amz-Nope": "1"})).contains("invalid request header"));
-        assert!(refused(BODY, json!({"Authorization": signed})).contains("expected X-Consul"));
+        assert!(error(BODY, json!({"X-Amz-Nope": "1"})).contains("invalid request header"));
+        assert!(error(BODY, json!({"Authorization": signed})).contains("expected X-Consul"));
         let unsigned = json!({"Authorization": "x", "X-Consul-IAM-ServerID": "here"});
-        assert!(refused(BODY, unsigned).contains("is not signed"));
+        assert!(error(BODY, unsigned).contains("is not signed"));
         let twice = json!({"Authorization": [signed, "x"], "X-Consul-IAM-ServerID": "here"});
-        assert!(refused(BODY, twice).contains("is not signed"));
-        let nobody = settings.requests("nope").unwrap_err().to_string();
-        assert!(nobody.starts_with("invalid token: "), "{nobody}");
+        assert!(error(BODY, twice).contains("is not signed"));
+        let malformed = settings.requests("nope").unwrap_err().to_string();
+        assert!(malformed.starts_with("invalid token: "), "{malformed}");
     }
 
     #[test]
     fn assumed_role_session_matches_its_role() {
-        let trusting = |arn: &str| settings(json!({"BoundIAMPrincipalARNs": [arn]}));
-        let facts = trusting("arn:aws:iam::123456789012:role/shop").identify(ANSWER, None).unwrap();
-        assert_eq!(facts.values["entity_name"], "shop");
+        let bound_to = |arn: &str| settings(json!({"BoundIAMPrincipalARNs": [arn]}));
+        let attributes =
+            bound_to("arn:aws:iam::123456789012:role/shop").identify(RESPONSE, None).unwrap();
+        assert_eq!(attributes.values["entity_name"], "shop");
         assert_eq!(
-            (&*facts.values["entity_id"], &*facts.values["account_id"]),
+            (&*attributes.values["entity_id"], &*attributes.values["account_id"]),
             ("AROA1", "123456789012")
         );
-        let other = trusting("arn:aws:iam::123456789012:role/other").identify(ANSWER, None);
+        let other = bound_to("arn:aws:iam::123456789012:role/other").identify(RESPONSE, None);
         let text = "IAM principal arn:aws:iam::123456789012:role/shop is not trusted";
         assert_eq!(other.unwrap_err().to_string(), text);
-        let doubled = format!("{ANSWER}{ANSWER}");
-        assert!(trusting("arn:aws:iam::1:role/x").identify(&doubled, None).is_err());
+        let doubled = format!("{RESPONSE}{RESPONSE}");
+        assert!(bound_to("arn:aws:iam::1:role/x").identify(&doubled, None).is_err());
     }
 
     #[test]
@@ -478,9 +485,9 @@ mod tests {
                 "<GetRoleResponse><GetRoleResult><Role><Path>/team/</Path><Arn>arn:aws:iam::123456789012:role/team/shop</Arn><RoleId>{id}</RoleId><Tags><member><Key>service</Key><Value>web</Value></member></Tags></Role></GetRoleResult></GetRoleResponse>"
             )
         };
-        let facts = settings.identify(ANSWER, Some(&role("AROA1"))).unwrap();
-        assert_eq!(facts.values["entity_path"], "/team/");
-        assert_eq!(facts.values["entity_tags.service"], "web");
-        assert!(settings.identify(ANSWER, Some(&role("AROA2"))).is_err());
+        let attributes = settings.identify(RESPONSE, Some(&role("AROA1"))).unwrap();
+        assert_eq!(attributes.values["entity_path"], "/team/");
+        assert_eq!(attributes.values["entity_tags.service"], "web");
+        assert!(settings.identify(RESPONSE, Some(&role("AROA2"))).is_err());
     }
 }

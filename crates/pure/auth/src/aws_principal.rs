@@ -13,7 +13,7 @@ pub(super) fn has_inner_wildcard(entry: &str) -> bool {
 
 /// Returns `true` if `entry` matches the principal `arn`. An entry with a non-trailing wildcard
 /// never matches.
-pub(super) fn admits(entry: &str, arn: &str) -> bool {
+pub(super) fn matches_principal(entry: &str, arn: &str) -> bool {
     match entry.strip_suffix('*') {
         _ if has_inner_wildcard(entry) => false,
         Some(prefix) => arn.starts_with(prefix),

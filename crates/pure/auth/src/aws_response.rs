@@ -31,8 +31,8 @@ impl AwsIdentity {
     /// Parses the response to `GetCallerIdentity`, and to `GetRole` or `GetUser` if there is one.
     pub(super) fn read(identity: &str, details: Option<&str>) -> Result<Self, String> {
         let document = parse(identity)?;
-        let result = result_of(&document, "GetCallerIdentity")?;
-        let (kind, arn) = principal_of(text(result, "Arn")?)?;
+        let result = result_element(&document, "GetCallerIdentity")?;
+        let (kind, arn) = parse_principal(text(result, "Arn")?)?;
         let id = text(result, "UserId")?.split(':').next().unwrap_or_default().to_owned();
         let account = text(result, "Account")?.to_owned();
         let identity = Self { arn, id, account, kind, ..Self::default() };
@@ -45,7 +45,7 @@ impl AwsIdentity {
     fn with_details(mut self, details: &str) -> Result<Self, String> {
         let kind = self.kind;
         let document = parse(details)?;
-        let entity = child(result_of(&document, &format!("Get{kind}"))?, kind)?;
+        let entity = child(result_element(&document, &format!("Get{kind}"))?, kind)?;
         if self.id.is_empty() || text(entity, &format!("{kind}Id"))? != self.id {
             return Err("the IAM entity is not that of the caller".to_owned());
         }
@@ -66,7 +66,7 @@ impl AwsIdentity {
 ///
 /// # Errors
 /// Fails if the response is malformed or names another kind of principal.
-pub fn entity_of(identity: &str) -> Result<(&'static str, String), InvalidObject> {
+pub fn parse_aws_entity(identity: &str) -> Result<(&'static str, String), InvalidObject> {
     let identity = AwsIdentity::read(identity, None).map_err(InvalidObject)?;
     Ok((identity.kind, identity.name().to_owned()))
 }
@@ -87,9 +87,9 @@ impl AwsSessionKeys {
     ///
     /// # Errors
     /// The response is malformed. The error does not quote it.
-    pub fn of_web_identity(response: &str) -> Result<Self, String> {
+    pub fn from_web_identity(response: &str) -> Result<Self, String> {
         let document = parse(response)?;
-        let keys = child(result_of(&document, "AssumeRoleWithWebIdentity")?, "Credentials")?;
+        let keys = child(result_element(&document, "AssumeRoleWithWebIdentity")?, "Credentials")?;
         Ok(Self {
             key_id: text(keys, "AccessKeyId")?.to_owned(),
             secret: Secret::new(text(keys, "SecretAccessKey")?.to_owned()),
@@ -103,7 +103,7 @@ impl AwsSessionKeys {
 pub fn aws_error(response: &str) -> Option<String> {
     let document = parse(response).ok()?;
     let error = child(document.root_element(), "Error").ok()?;
-    text(error, "Code").ok().map(model::shown)
+    text(error, "Code").ok().map(model::sanitize_name)
 }
 
 /// The parser rejects DTDs, so there are no entities to expand.
@@ -117,7 +117,10 @@ fn parse(xml: &str) -> Result<Document<'_>, String> {
 }
 
 /// Returns the `{action}Result` child of the `{action}Response` root.
-fn result_of<'a, 'x>(document: &'a Document<'x>, action: &str) -> Result<Node<'a, 'x>, String> {
+fn result_element<'a, 'x>(
+    document: &'a Document<'x>,
+    action: &str,
+) -> Result<Node<'a, 'x>, String> {
     let root = document.root_element();
     if root.tag_name().name() != format!("{action}Response") {
         return Err(format!("the response of AWS is not a {action}Response"));
@@ -148,8 +151,8 @@ fn text<'a>(parent: Node<'a, '_>, name: &str) -> Result<&'a str, String> {
 }
 
 /// Returns the entity kind (`Role` or `User`) and its ARN without session or path.
-fn principal_of(arn: &str) -> Result<(&'static str, String), String> {
-    let invalid = || format!("unexpected ARN of the caller: {}", model::shown(arn));
+fn parse_principal(arn: &str) -> Result<(&'static str, String), String> {
+    let invalid = || format!("unexpected ARN of the caller: {}", model::sanitize_name(arn));
     let parts: Vec<&str> = arn.split(':').collect();
     let ["arn", partition, "iam" | "sts", _, account, entity] = parts[..] else {
         return Err(invalid());

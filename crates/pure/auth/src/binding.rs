@@ -1,11 +1,12 @@
 //! Evaluation of binding rules against a caller's attributes.
 
-use super::{Attributes, interpolation::interpolated};
+use super::{Attributes, interpolation::interpolate};
 use model::{
     Str,
     acl::{
         BindingRule, Grants, InvalidObject, Link, NodeIdentity, ServiceIdentity, Template,
-        TemplateVariables, TemplatedPolicy, check_policy, is_identity, is_role,
+        TemplateVariables, TemplatedPolicy, is_valid_identity_name, is_valid_role_name,
+        validate_policy_name,
     },
 };
 
@@ -30,19 +31,19 @@ pub fn bind<'r>(
     let mut binding = Binding::default();
     let matching = rules.into_iter().filter(|rule| caller.match_selector(&rule.selector));
     for rule in matching {
-        add(&mut binding, rule, caller, datacenter).map_err(InvalidObject)?;
+        apply_rule(&mut binding, rule, caller, datacenter).map_err(InvalidObject)?;
     }
     Ok(binding)
 }
 
-fn add(
+fn apply_rule(
     binding: &mut Binding,
     rule: &BindingRule,
     caller: &Attributes,
     datacenter: &Str,
 ) -> Result<(), String> {
     let name = |is_valid: fn(&str) -> bool| -> Result<Str, String> {
-        let name = interpolated(&rule.bind_name, &caller.values)
+        let name = interpolate(&rule.bind_name, &caller.values)
             .map_err(|reason| format!("error interpreting template: {reason}"))?;
         match is_valid(&name) {
             true => Ok(name.into()),
@@ -51,19 +52,19 @@ fn add(
     };
     let link = |name| Link { id: "".into(), name };
     match &*rule.bind_type {
-        "service" => binding
-            .grants
-            .service_identities
-            .push(ServiceIdentity { service_name: name(is_identity)?, datacenters: Vec::new() }),
-        "node" => binding
-            .grants
-            .node_identities
-            .push(NodeIdentity { node_name: name(is_identity)?, datacenter: datacenter.clone() }),
-        "role" => binding.roles.push(link(name(is_role)?)),
+        "service" => binding.grants.service_identities.push(ServiceIdentity {
+            service_name: name(is_valid_identity_name)?,
+            datacenters: Vec::new(),
+        }),
+        "node" => binding.grants.node_identities.push(NodeIdentity {
+            node_name: name(is_valid_identity_name)?,
+            datacenter: datacenter.clone(),
+        }),
+        "role" => binding.roles.push(link(name(is_valid_role_name)?)),
         "policy" => {
             // Consul fails the login for a name with a slash, so no claim reaches `team/admin`.
-            let name = name(|name| check_policy(name).is_ok())?;
-            if !is_role(&name) {
+            let name = name(|name| validate_policy_name(name).is_ok())?;
+            if !is_valid_role_name(&name) {
                 return Err(format!(
                     "invalid bind name: {name:?}; to bind a policy with '/' in its name, bind a role that has it"
                 ));
@@ -78,7 +79,7 @@ fn add(
                 ));
             }
             let variable = match &rule.bind_vars {
-                Some(TemplateVariables { name }) => Some(interpolated(name, &caller.values)?),
+                Some(TemplateVariables { name }) => Some(interpolate(name, &caller.values)?),
                 None => None,
             };
             let policy = TemplatedPolicy::new(&rule.bind_name, variable.as_deref());
@@ -93,8 +94,7 @@ fn add(
 /// Validates a rule against the attributes its auth method can provide. `blank` supplies the
 /// attribute names.
 pub fn check_binding_rule(rule: &BindingRule, blank: Attributes) -> Result<(), InvalidObject> {
-    let invalid =
-        |reason: String| InvalidObject::because(format!("Invalid Binding Rule: {reason}"));
+    let invalid = |reason: String| InvalidObject::err(format!("Invalid Binding Rule: {reason}"));
     if let Err(error) = blank.check_selector(&rule.selector) {
         return invalid(format!("Selector is invalid: {error}"));
     }
@@ -106,8 +106,9 @@ pub fn check_binding_rule(rule: &BindingRule, blank: Attributes) -> Result<(), I
     if rule.bind_vars.is_some() && &*rule.bind_type != "templated-policy" {
         return invalid("BindVars cannot be set when bind type is not templated-policy".to_owned());
     }
-    let tried = add(&mut Binding::default(), rule, &blank.faked(), &"dc1".into());
-    tried.or_else(|reason| {
+    let result =
+        apply_rule(&mut Binding::default(), rule, &blank.with_fake_values(), &"dc1".into());
+    result.or_else(|reason| {
         let kind = &rule.bind_type;
         invalid(format!(
             "invalid BindName or BindVars: failed to validate bindType {kind:?}: {reason}"
@@ -120,7 +121,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::{ClaimRules, claims::attributes_of};
+    use crate::{ClaimMappings, claims::map_claims};
     use model::Tenancy;
 
     fn rule(kind: &str, name: &str, selector: &str) -> BindingRule {
@@ -133,12 +134,12 @@ mod tests {
     }
 
     fn caller() -> Attributes {
-        let rules = ClaimRules {
+        let rules = ClaimMappings {
             values: [("name".into(), "name".into()), ("age".into(), "age".into())].into(),
             lists: [("groups".into(), "groups".into())].into(),
         };
         let claims = json!({"name": "Web", "age": 42.9, "groups": ["dev", "Ops", 7]});
-        attributes_of(&claims, &rules).unwrap()
+        map_claims(&claims, &rules).unwrap()
     }
 
     /// acl/A-52, acl/A-53
@@ -163,8 +164,8 @@ mod tests {
     #[test]
     fn invalid_bind_name_fails_the_login() {
         let rules = [rule("service", "ok", ""), rule("service", "a b", "")];
-        let refused = bind(&rules, &caller(), &"dc1".into()).unwrap_err();
-        assert_eq!(refused.to_string(), "invalid bind name: \"a b\"");
+        let error = bind(&rules, &caller(), &"dc1".into()).unwrap_err();
+        assert_eq!(error.to_string(), "invalid bind name: \"a b\"");
     }
 
     #[test]
@@ -182,8 +183,8 @@ mod tests {
             ("templated-policy", "nope", "", "does not match existing template name: nope"),
             ("templated-policy", "builtin/service", "", "needs the variable"),
         ] {
-            let refused = check(&rule(kind, name, selector)).unwrap_err().to_string();
-            assert!(refused.contains(expected), "{refused}");
+            let error = check(&rule(kind, name, selector)).unwrap_err().to_string();
+            assert!(error.contains(expected), "{error}");
         }
     }
 }

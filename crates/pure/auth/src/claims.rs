@@ -13,7 +13,7 @@ use super::Attributes;
 use model::Str;
 
 /// Default leeway used to derive a missing `exp` or `nbf` claim, in seconds.
-const DEFAULT_SPAN: i64 = 150;
+const DEFAULT_LEEWAY: i64 = 150;
 /// Default clock skew tolerance, in seconds.
 const DEFAULT_SKEW: i64 = 60;
 
@@ -28,14 +28,14 @@ const FIELDS: &[Field] = &[
 
 /// Mappings from claims to attribute names.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ClaimRules {
+pub struct ClaimMappings {
     /// Scalar claims, exposed as `value.NAME`.
     pub values: BTreeMap<Str, Str>,
     /// List claims, exposed as `list.NAME`.
     pub lists: BTreeMap<Str, Str>,
 }
 
-impl ClaimRules {
+impl ClaimMappings {
     pub(super) fn read(fields: &mut Fields<'_, '_>) -> Self {
         Self {
             values: fields.text_map("ClaimMappings"),
@@ -47,7 +47,7 @@ impl ClaimRules {
 /// Leeways for time claim validation. Zero selects the default; a negative value disables the
 /// leeway.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Times {
+pub struct Leeways {
     /// Assumed lifetime of a token without `exp`.
     pub expiration_leeway: GoDuration,
     /// Time before `exp` at which a token without `nbf` and `iat` becomes valid.
@@ -56,8 +56,8 @@ pub struct Times {
     pub clock_skew_leeway: GoDuration,
 }
 
-fn seconds(span: GoDuration, default: i64) -> i64 {
-    match span.0 {
+fn seconds(leeway: GoDuration, default: i64) -> i64 {
+    match leeway.0 {
         0 => default,
         nanoseconds => (nanoseconds / 1_000_000_000).max(0),
     }
@@ -89,31 +89,33 @@ pub(super) fn check_registered(claims: &Value, is_discovered: bool) -> Result<()
     }
 }
 
-impl Times {
+impl Leeways {
     /// Checks that the claims are valid at `now`, in seconds since the Unix epoch.
     pub(super) fn check(self, claims: &Value, now: i64) -> Result<(), String> {
         let at = |name: &str| time_claim(claims, name).map(Option::unwrap_or_default);
-        let (issued, begin, end) = (at("iat")?, at("nbf")?, at("exp")?);
-        if issued == 0 && begin == 0 && end == 0 {
+        let (issued, not_before, expires) = (at("iat")?, at("nbf")?, at("exp")?);
+        if issued == 0 && not_before == 0 && expires == 0 {
             let text = "no issue time, notbefore, or expiration time encoded in token";
             return Err(text.to_owned());
         }
-        let end = match end {
-            0 => issued.max(begin).saturating_add(seconds(self.expiration_leeway, DEFAULT_SPAN)),
-            end => end,
+        let expires = match expires {
+            0 => issued
+                .max(not_before)
+                .saturating_add(seconds(self.expiration_leeway, DEFAULT_LEEWAY)),
+            expires => expires,
         };
-        let begin = match (begin, issued) {
-            (0, 0) => end.saturating_sub(seconds(self.not_before_leeway, DEFAULT_SPAN)),
+        let not_before = match (not_before, issued) {
+            (0, 0) => expires.saturating_sub(seconds(self.not_before_leeway, DEFAULT_LEEWAY)),
             (0, issued) => issued,
-            (begin, _) => begin,
+            (not_before, _) => not_before,
         };
         let skew = seconds(self.clock_skew_leeway, DEFAULT_SKEW);
         let invalid = |reason: &str| Err(format!("error validating claims: {reason}"));
-        if now.saturating_add(skew) < begin {
+        if now.saturating_add(skew) < not_before {
             return invalid("token not valid yet (nbf)");
         }
         // `now` is rounded down, so at equality the token has already expired.
-        if now.saturating_sub(skew) >= end {
+        if now.saturating_sub(skew) >= expires {
             return invalid("token is expired (exp)");
         }
         if now.saturating_add(skew) < issued {
@@ -142,23 +144,23 @@ pub(super) fn check_audience(claims: &Value, bound: &[Str], strict: bool) -> Res
 
 /// Maps claims to attributes. A missing or null claim is absent for selectors and the empty string
 /// in `${…}`.
-pub(crate) fn attributes_of(claims: &Value, rules: &ClaimRules) -> Result<Attributes, String> {
+pub(crate) fn map_claims(claims: &Value, rules: &ClaimMappings) -> Result<Attributes, String> {
     let mut values: BTreeMap<&str, String> = BTreeMap::new();
     for (claim, name) in &rules.values {
-        let Some(value) = claim_of(claims, claim)? else { continue };
-        let text = text_of(value).ok_or_else(|| {
-            format!("error converting claim '{claim}' to string: it is {}", kind_of(value))
+        let Some(value) = find_claim(claims, claim)? else { continue };
+        let text = claim_to_string(value).ok_or_else(|| {
+            format!("error converting claim '{claim}' to string: it is {}", describe_type(value))
         })?;
         values.insert(name, text);
     }
     let mut lists: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for (claim, name) in &rules.lists {
-        let Some(value) = claim_of(claims, claim)? else { continue };
+        let Some(value) = find_claim(claims, claim)? else { continue };
         let items = match value {
             Value::Array(items) => items.as_slice(),
             single => std::slice::from_ref(single),
         };
-        let texts: Option<Vec<String>> = items.iter().map(text_of).collect();
+        let texts: Option<Vec<String>> = items.iter().map(claim_to_string).collect();
         let texts = texts
             .ok_or_else(|| format!("{claim:?} list claim could not be converted to string list"))?;
         lists.insert(name, texts.into_iter().filter(|text| !text.is_empty()).collect());
@@ -173,14 +175,15 @@ pub(crate) fn attributes_of(claims: &Value, rules: &ClaimRules) -> Result<Attrib
 }
 
 /// Looks up a claim by name or JSON pointer. Returns `None` if it is missing or null.
-fn claim_of<'c>(claims: &'c Value, name: &str) -> Result<Option<&'c Value>, String> {
-    let found = if name.starts_with('/') { pointed(claims, name)? } else { claims.get(name) };
+fn find_claim<'c>(claims: &'c Value, name: &str) -> Result<Option<&'c Value>, String> {
+    let found =
+        if name.starts_with('/') { resolve_pointer(claims, name)? } else { claims.get(name) };
     Ok(found.filter(|value| !value.is_null()))
 }
 
 /// Follows a JSON pointer. Consul also takes `01`, `+1`, `0x1` and the empty string for a list
 /// index; treating those as absent would satisfy a `not in` selector that Consul rejects.
-fn pointed<'c>(claims: &'c Value, pointer: &str) -> Result<Option<&'c Value>, String> {
+fn resolve_pointer<'c>(claims: &'c Value, pointer: &str) -> Result<Option<&'c Value>, String> {
     for (at, _) in pointer.match_indices('/') {
         let (parent, rest) = pointer.split_at(at);
         let index = rest.split('/').nth(1).unwrap_or_default();
@@ -195,7 +198,7 @@ fn pointed<'c>(claims: &'c Value, pointer: &str) -> Result<Option<&'c Value>, St
     Ok(claims.pointer(pointer))
 }
 
-fn text_of(value: &Value) -> Option<String> {
+fn claim_to_string(value: &Value) -> Option<String> {
     match value {
         Value::String(text) => Some(text.clone()),
         Value::Bool(flag) => Some(flag.to_string()),
@@ -207,7 +210,7 @@ fn text_of(value: &Value) -> Option<String> {
     }
 }
 
-const fn kind_of(value: &Value) -> &'static str {
+const fn describe_type(value: &Value) -> &'static str {
     match value {
         Value::Array(_) => "a list",
         Value::Object(_) => "an object",
@@ -223,7 +226,7 @@ mod tests {
     /// acl/A-56
     #[test]
     fn validates_time_claims_with_one_minute_skew() {
-        let check = |claims: Value| Times::default().check(&claims, 10_000);
+        let check = |claims: Value| Leeways::default().check(&claims, 10_000);
         for good in [
             json!({"iat": 9_990, "exp": 10_600}),
             json!({"iat": 9_000, "exp": 9_950}),
@@ -241,8 +244,8 @@ mod tests {
             (json!({"exp": 13_600}), "not valid yet (nbf)"),
             (json!({"exp": "soon"}), "is not a timestamp"),
         ] {
-            let refused = check(bad).unwrap_err();
-            assert!(refused.contains(reason), "{refused}");
+            let error = check(bad).unwrap_err();
+            assert!(error.contains(reason), "{error}");
         }
     }
 
@@ -261,7 +264,7 @@ mod tests {
 
     #[test]
     fn maps_claims_to_string_attributes() {
-        let rules = ClaimRules {
+        let rules = ClaimMappings {
             values: [
                 ("/team/lead".into(), "lead".into()),
                 ("age".into(), "age".into()),
@@ -272,14 +275,14 @@ mod tests {
             lists: [("one".into(), "one".into())].into(),
         };
         let claims = json!({"team": {"lead": "Ann"}, "age": 42.9, "boss": true, "one": "single"});
-        let facts = attributes_of(&claims, &rules).unwrap();
-        let value = |name: &str| facts.values[&format!("value.{name}")].clone();
+        let attributes = map_claims(&claims, &rules).unwrap();
+        let value = |name: &str| attributes.values[&format!("value.{name}")].clone();
         assert_eq!([value("lead"), value("age"), value("boss")], ["Ann", "42", "true"]);
         assert_eq!(
-            (value("absent"), &facts.selectable["list"]["one"]),
+            (value("absent"), &attributes.selectable["list"]["one"]),
             ("".into(), &json!(["single"]))
         );
-        assert!(attributes_of(&json!({"age": [1]}), &rules).is_err());
-        assert!(attributes_of(&json!({"one": {}}), &rules).is_err());
+        assert!(map_claims(&json!({"age": [1]}), &rules).is_err());
+        assert!(map_claims(&json!({"one": {}}), &rules).is_err());
     }
 }

@@ -25,12 +25,12 @@ impl ClientAssertion {
         let algorithm = fields.text("KeyAlgorithm");
         let key = fields.nested("PrivateKey", |fields| fields.text("PemKey")).unwrap_or_default();
         if !matches!(&*algorithm, "" | "RS256") {
-            return InvalidObject::because(format!(
+            return InvalidObject::err(format!(
                 "OIDCClientAssertion.KeyAlgorithm {algorithm:?} is not supported; use \"RS256\""
             ));
         }
         if key.is_empty() {
-            return InvalidObject::because("'OIDCClientAssertion.PrivateKey.PemKey' must be set");
+            return InvalidObject::err("'OIDCClientAssertion.PrivateKey.PemKey' must be set");
         }
         if audience.is_empty() {
             audience.push(provider.clone());

@@ -7,11 +7,8 @@ use std::collections::BTreeMap;
 ///
 /// # Errors
 /// Fails on an unknown variable or an unterminated `${`.
-pub(super) fn interpolated(
-    text: &str,
-    values: &BTreeMap<String, String>,
-) -> Result<String, String> {
-    substituted(text, values, lower_case)
+pub(super) fn interpolate(text: &str, values: &BTreeMap<String, String>) -> Result<String, String> {
+    substitute(text, values, lower_case)
 }
 
 /// Lowercases `value`, but never maps a non-ASCII character to ASCII: the Kelvin sign would turn a
@@ -28,32 +25,32 @@ fn lower_case(value: &str) -> String {
 }
 
 /// Replaces each `${name}` with `convert(value)`.
-pub(super) fn substituted(
+pub(super) fn substitute(
     text: &str,
     values: &BTreeMap<String, String>,
     convert: fn(&str) -> String,
 ) -> Result<String, String> {
-    let mut done = String::with_capacity(text.len());
+    let mut output = String::with_capacity(text.len());
     let mut rest = text;
     while let Some(at) = rest.find("${") {
         let (before, after) = rest.split_at(at);
         let after = after.strip_prefix("${").unwrap_or_default();
         if let Some(before) = before.strip_suffix('$') {
-            done.push_str(before);
-            done.push_str("${");
+            output.push_str(before);
+            output.push_str("${");
             rest = after;
             continue;
         }
-        done.push_str(before);
-        let (name, behind) =
+        output.push_str(before);
+        let (name, tail) =
             after.split_once('}').ok_or_else(|| format!("\"${{\" without \"}}\" in {text:?}"))?;
         let value = values.get(name.trim());
         let value = value.ok_or_else(|| format!("unknown variable accessed: {}", name.trim()))?;
-        done.push_str(&convert(value));
-        rest = behind;
+        output.push_str(&convert(value));
+        rest = tail;
     }
-    done.push_str(rest);
-    Ok(done)
+    output.push_str(rest);
+    Ok(output)
 }
 
 #[cfg(test)]
@@ -64,11 +61,11 @@ mod tests {
     #[test]
     fn interpolates_lowercased_values() {
         let values = BTreeMap::from([("value.name".to_owned(), "Web".to_owned())]);
-        let done = |text| interpolated(text, &values);
-        assert_eq!(done("a-${value.name}-${ value.name }"), Ok("a-web-web".to_owned()));
-        assert_eq!(done("Plain"), Ok("Plain".to_owned()));
-        assert_eq!(done("$${value.name}"), Ok("${value.name}".to_owned()));
-        assert!(done("${value.nope}").unwrap_err().contains("unknown variable accessed"));
-        assert!(done("${value.name").unwrap_err().contains("without"));
+        let output = |text| interpolate(text, &values);
+        assert_eq!(output("a-${value.name}-${ value.name }"), Ok("a-web-web".to_owned()));
+        assert_eq!(output("Plain"), Ok("Plain".to_owned()));
+        assert_eq!(output("$${value.name}"), Ok("${value.name}".to_owned()));
+        assert!(output("${value.nope}").unwrap_err().contains("unknown variable accessed"));
+        assert!(output("${value.name").unwrap_err().contains("without"));
     }
 }

@@ -6,8 +6,8 @@ use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use serde_json::Value;
 
 use super::{
-    Attributes, ClaimRules, Times,
-    claims::{attributes_of, check_audience, check_registered, time_claim},
+    Attributes, ClaimMappings, Leeways,
+    claims::{check_audience, check_registered, map_claims, time_claim},
     unique_keys::has_unique_keys,
 };
 use model::{Str, acl::InvalidObject};
@@ -25,7 +25,7 @@ const DISCOVERY_NBF_LEEWAY: i64 = 300;
 const GOOGLE: &str = "https://accounts.google.com";
 
 /// Registered claims (RFC 7519, 4.1) that decide whether a token is valid.
-const VALIDATED: [&str; 5] = ["iss", "aud", "exp", "nbf", "iat"];
+const VALIDATED_CLAIMS: [&str; 5] = ["iss", "aud", "exp", "nbf", "iat"];
 
 /// A parsed JSON Web Token.
 #[derive(Clone, PartialEq, Eq)]
@@ -36,7 +36,7 @@ pub struct Jwt {
     pub key_id: Option<String>,
     pub claims: Value,
     /// The signing input, `HEADER.CLAIMS`.
-    pub signed: String,
+    pub signing_input: String,
     pub signature: Vec<u8>,
 }
 
@@ -60,17 +60,18 @@ impl Jwt {
             let bytes = decoded(part).ok().filter(|bytes| has_unique_keys(bytes))?;
             serde_json::from_slice::<Value>(&bytes).ok().filter(Value::is_object)
         };
-        let facts = json(header).ok_or("its header is not a JSON object with unique keys")?;
+        let header_json = json(header).ok_or("its header is not a JSON object with unique keys")?;
         // RFC 7515, 4.1.11: an unsupported critical extension invalidates the token.
-        if !facts["crit"].is_null() {
+        if !header_json["crit"].is_null() {
             return Err("its header names critical extensions (crit), which are not supported");
         }
-        let text_of = |name: &str| facts.get(name).and_then(Value::as_str).map(str::to_owned);
+        let header_str =
+            |name: &str| header_json.get(name).and_then(Value::as_str).map(str::to_owned);
         Ok(Self {
-            algorithm: text_of("alg").ok_or("its header names no algorithm")?,
-            key_id: text_of("kid"),
+            algorithm: header_str("alg").ok_or("its header names no algorithm")?,
+            key_id: header_str("kid"),
             claims: json(claims).ok_or("its claims are not a JSON object with unique keys")?,
-            signed: format!("{header}.{claims}"),
+            signing_input: format!("{header}.{claims}"),
             signature: decoded(signature).map_err(|_| "its signature is not base64")?,
         })
     }
@@ -104,8 +105,8 @@ pub struct JwtSettings {
     pub algorithms: Vec<Str>,
     issuer: Str,
     audiences: Vec<Str>,
-    claims: ClaimRules,
-    times: Times,
+    claims: ClaimMappings,
+    leeways: Leeways,
 }
 
 impl JwtSettings {
@@ -119,7 +120,7 @@ impl JwtSettings {
             (false, true, true) => Ok(KeySource::Static(keys)),
             (true, false, true) => Ok(KeySource::KeySet { url: key_set, ca: key_set_ca }),
             (true, true, false) => Ok(KeySource::Discovery { url: discovery, ca: discovery_ca }),
-            _ => InvalidObject::because(
+            _ => InvalidObject::err(
                 "exactly one of 'JWTValidationPubKeys', 'JWKSURL', or 'OIDCDiscoveryURL' must be set for type \"jwt\"",
             ),
         };
@@ -127,13 +128,13 @@ impl JwtSettings {
         // unknown.
         let algorithms = fields.texts("JWTSupportedAlgs");
         let (issuer, audiences) = (fields.text("BoundIssuer"), fields.texts("BoundAudiences"));
-        let claims = ClaimRules::read(fields);
-        let times = Times {
+        let claims = ClaimMappings::read(fields);
+        let leeways = Leeways {
             expiration_leeway: fields.duration("ExpirationLeeway").unwrap_or_default(),
             not_before_leeway: fields.duration("NotBeforeLeeway").unwrap_or_default(),
             clock_skew_leeway: fields.duration("ClockSkewLeeway").unwrap_or_default(),
         };
-        Self { source: source?, algorithms, issuer, audiences, claims, times }.check()
+        Self { source: source?, algorithms, issuer, audiences, claims, leeways }.check()
     }
 
     /// Reads the ID token validation settings of an `oidc` auth method.
@@ -147,8 +148,8 @@ impl JwtSettings {
             algorithms: fields.texts("JWTSupportedAlgs"),
             issuer: Str::default(),
             audiences: fields.texts("BoundAudiences"),
-            claims: ClaimRules::read(fields),
-            times: Times::default(),
+            claims: ClaimMappings::read(fields),
+            leeways: Leeways::default(),
         };
         settings.check()
     }
@@ -156,16 +157,16 @@ impl JwtSettings {
     fn check(self) -> Result<Self, InvalidObject> {
         let is_unknown = |name: &&Str| !SUPPORTED_ALGORITHMS.contains(&&***name);
         if let Some(name) = self.algorithms.iter().find(is_unknown) {
-            return InvalidObject::because(format!("Invalid supported algorithm: {name}"));
+            return InvalidObject::err(format!("Invalid supported algorithm: {name}"));
         }
-        let ClaimRules { values, lists } = &self.claims;
+        let ClaimMappings { values, lists } = &self.claims;
         for (rules, field) in [(values, "ClaimMappings"), (lists, "ListClaimMappings")] {
             let mut names: Vec<&Str> = rules.values().collect();
             names.sort();
-            if let Some(twice) = names.windows(2).find(|pair| pair[0] == pair[1]) {
-                return InvalidObject::because(format!(
+            if let Some(duplicate) = names.windows(2).find(|pair| pair[0] == pair[1]) {
+                return InvalidObject::err(format!(
                     "{field} contains multiple mappings for key {:?}",
-                    twice[0]
+                    duplicate[0]
                 ));
             }
         }
@@ -173,9 +174,9 @@ impl JwtSettings {
     }
 
     /// Returns all attributes this method can provide, with empty values.
-    pub(super) fn blank(&self) -> Attributes {
+    pub(super) fn blank_attributes(&self) -> Attributes {
         // Mapping cannot fail when there are no claims.
-        attributes_of(&Value::Null, &self.claims).unwrap_or_else(|_| Attributes::none())
+        map_claims(&Value::Null, &self.claims).unwrap_or_else(|_| Attributes::empty())
     }
 
     /// Returns `true` if a token may be signed with `algorithm`. With discovery, the configured
@@ -197,12 +198,14 @@ impl JwtSettings {
     /// Fails if the time, issuer or audience claims are invalid, or a mapped claim has an
     /// unexpected type.
     pub fn identify(&self, jwt: &Jwt, now: i64) -> Result<Attributes, InvalidObject> {
-        self.check_claims(jwt, now).and_then(|()| self.facts(&jwt.claims)).map_err(InvalidObject)
+        self.check_claims(jwt, now)
+            .and_then(|()| self.attributes(&jwt.claims))
+            .map_err(InvalidObject)
     }
 
     /// Maps validated claims to attributes.
-    pub(super) fn facts(&self, claims: &Value) -> Result<Attributes, String> {
-        attributes_of(claims, &self.claims)
+    pub(super) fn attributes(&self, claims: &Value) -> Result<Attributes, String> {
+        map_claims(claims, &self.claims)
     }
 
     /// Validates the time, issuer and audience claims.
@@ -216,7 +219,7 @@ impl JwtSettings {
                 .map_err(|reason| format!("error validating signature: {reason}"))?;
             return check_audience(claims, &self.audiences, false);
         }
-        self.times.check(claims, now)?;
+        self.leeways.check(claims, now)?;
         if !self.issuer.is_empty() && *self.issuer != *issuer {
             return Err("error validating claims: invalid issuer claim (iss)".to_owned());
         }
@@ -228,8 +231,9 @@ impl JwtSettings {
 /// may enforce a claim that we would skip.
 fn check_spelling(claims: &Value) -> Result<(), String> {
     let mut keys = claims.as_object().into_iter().flatten().map(|(key, _)| key.as_str());
-    let is_variant =
-        |key: &&str| VALIDATED.iter().any(|name| key != name && key.eq_ignore_ascii_case(name));
+    let is_variant = |key: &&str| {
+        VALIDATED_CLAIMS.iter().any(|name| key != name && key.eq_ignore_ascii_case(name))
+    };
     keys.find(is_variant).map_or(Ok(()), |key| {
         Err(format!("error validating claims: the claim {key:?} must be written in lower case"))
     })
@@ -250,7 +254,7 @@ fn check_id_token(claims: &Value, provider: &str, issuer: &str, now: i64) -> Res
         return Err("token is expired (exp)".to_owned());
     }
     match time_claim(claims, "nbf")? {
-        Some(begin) if begin > now.saturating_add(DISCOVERY_NBF_LEEWAY) => {
+        Some(not_before) if not_before > now.saturating_add(DISCOVERY_NBF_LEEWAY) => {
             Err("token not valid yet (nbf)".to_owned())
         }
         _ => Ok(()),
@@ -278,8 +282,8 @@ mod tests {
         assert_eq!((jwt.claims["iss"].as_str(), &*jwt.signature), (Some("corp"), &b"sig"[..]));
         assert!(!format!("{jwt:?}").contains("corp"));
         assert_eq!(Jwt::parse("nope").unwrap_err(), "compact JWS format must have three parts");
-        let nameless = encoded(&json!({}), &json!({}));
-        assert!(Jwt::parse(&nameless).unwrap_err().contains("algorithm"));
+        let without_alg = encoded(&json!({}), &json!({}));
+        assert!(Jwt::parse(&without_alg).unwrap_err().contains("algorithm"));
     }
 
     /// acl/A-51
@@ -287,7 +291,7 @@ mod tests {
     fn unbound_audience_is_accepted_only_with_discovery() {
         let claims = json!({"iss": "https://idp", "aud": "other", "iat": 1_000, "exp": 1_060});
         let jwt = Jwt::parse(&encoded(&json!({"alg": "RS256"}), &claims)).unwrap();
-        let refusal = |source: Value| {
+        let rejection = |source: Value| {
             let settings = read_object("", &source, &mut Vec::new(), JwtSettings::read).unwrap();
             settings.identify(&jwt, 1_000).err().map(|error| error.to_string())
         };
@@ -295,9 +299,9 @@ mod tests {
             "error validating claims: audience claim found in JWT but no audiences are bound";
         for source in [json!({"JWTValidationPubKeys": ["k"]}), json!({"JWKSURL": "https://idp/k"})]
         {
-            assert_eq!(refusal(source).as_deref(), Some(strict));
+            assert_eq!(rejection(source).as_deref(), Some(strict));
         }
-        assert_eq!(refusal(json!({"OIDCDiscoveryURL": "https://idp"})), None);
+        assert_eq!(rejection(json!({"OIDCDiscoveryURL": "https://idp"})), None);
     }
 
     #[test]

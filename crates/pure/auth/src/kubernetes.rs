@@ -12,14 +12,14 @@ use super::{Attributes, Jwt};
 use model::{Secret, Str, acl::InvalidObject};
 
 /// Service account annotation that overrides the service name.
-const RENAMED: &str = "consul.hashicorp.com/service-name";
+const SERVICE_NAME_ANNOTATION: &str = "consul.hashicorp.com/service-name";
 
-const ACCOUNT: &[Field] = &[
+const ACCOUNT_FIELDS: &[Field] = &[
     Field::new("namespace", Kind::String),
     Field::new("name", Kind::String),
     Field::new("uid", Kind::String),
 ];
-const FIELDS: &[Field] = &[Field::new("serviceaccount", Kind::Object(ACCOUNT))];
+const FIELDS: &[Field] = &[Field::new("serviceaccount", Kind::Object(ACCOUNT_FIELDS))];
 
 /// Configuration of a `kubernetes` auth method.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,12 +48,12 @@ impl KubernetesSettings {
         let token = fields.text("ServiceAccountJWT");
         for (value, field) in [(&host, "Host"), (&ca, "CACert"), (&token, "ServiceAccountJWT")] {
             if value.is_empty() {
-                return InvalidObject::because(format!("Config.{field} is required"));
+                return InvalidObject::err(format!("Config.{field} is required"));
             }
         }
         if let Err(reason) = Jwt::parse(&token) {
             let text = format!("Config.ServiceAccountJWT is not a valid JWT: {reason}");
-            return InvalidObject::because(text);
+            return InvalidObject::err(text);
         }
         // A bare host defaults to HTTPS.
         let host = if host.contains("://") { host } else { format!("https://{host}").into() };
@@ -75,9 +75,9 @@ impl ServiceAccount {
     ///
     /// # Errors
     /// Fails if the token is invalid or does not belong to a service account.
-    pub fn of_review(answer: &Value) -> Result<Self, InvalidObject> {
-        let failed = |reason: &str| InvalidObject::because(format!("lookup failed: {reason}"));
-        let status = &answer["status"];
+    pub fn from_review(response: &Value) -> Result<Self, InvalidObject> {
+        let failed = |reason: &str| InvalidObject::err(format!("lookup failed: {reason}"));
+        let status = &response["status"];
         if let Some(error) = status["error"].as_str().filter(|error| !error.is_empty()) {
             return failed(error);
         }
@@ -92,8 +92,8 @@ impl ServiceAccount {
                 _ => "unexpected username format",
             });
         };
-        let is_path = |part: &str| part.is_empty() || part.contains(['/', '?', '#', '%']);
-        if is_path(namespace) || is_path(name) {
+        let is_unsafe_segment = |part: &str| part.is_empty() || part.contains(['/', '?', '#', '%']);
+        if is_unsafe_segment(namespace) || is_unsafe_segment(name) {
             return failed("unexpected username format");
         }
         let uid = status["user"]["uid"].as_str().unwrap_or_default().to_owned();
@@ -102,8 +102,8 @@ impl ServiceAccount {
 
     /// Applies the service name annotation of `account`, if present.
     #[must_use]
-    pub fn renamed_by(self, account: &Value) -> Self {
-        match account["metadata"]["annotations"][RENAMED].as_str() {
+    pub fn with_annotated_name(self, account: &Value) -> Self {
+        match account["metadata"]["annotations"][SERVICE_NAME_ANNOTATION].as_str() {
             Some(name) => Self { name: name.to_owned(), ..self },
             None => self,
         }
@@ -129,21 +129,22 @@ mod tests {
 
     fn review(user: &str) -> Result<ServiceAccount, String> {
         let user = json!({"username": user, "uid": "u1"});
-        let answer = json!({"status": {"authenticated": true, "user": user}});
-        ServiceAccount::of_review(&answer).map_err(|error| error.to_string())
+        let response = json!({"status": {"authenticated": true, "user": user}});
+        ServiceAccount::from_review(&response).map_err(|error| error.to_string())
     }
 
     #[test]
     fn accepts_only_service_accounts() {
         let account = review("system:serviceaccount:shop:web").unwrap();
         assert_eq!((&*account.namespace, &*account.name), ("shop", "web"));
-        let named = json!({"metadata": {"annotations": {RENAMED: "web-renamed"}}});
-        assert_eq!(account.clone().renamed_by(&named).name, "web-renamed");
-        assert_eq!(account.clone().renamed_by(&json!({})), account);
+        let annotated =
+            json!({"metadata": {"annotations": {SERVICE_NAME_ANNOTATION: "web-renamed"}}});
+        assert_eq!(account.clone().with_annotated_name(&annotated).name, "web-renamed");
+        assert_eq!(account.clone().with_annotated_name(&json!({})), account);
         assert_eq!(review("ann").unwrap_err(), "lookup failed: unexpected username format");
         assert!(review("system:node:a:b").unwrap_err().contains("not a service account"));
         assert!(review("system:serviceaccount:a/..:b").is_err());
-        let refused = ServiceAccount::of_review(&json!({"status": {"user": {}}})).unwrap_err();
-        assert_eq!(refused.to_string(), "lookup failed: service account jwt not valid");
+        let error = ServiceAccount::from_review(&json!({"status": {"user": {}}})).unwrap_err();
+        assert_eq!(error.to_string(), "lookup failed: service account jwt not valid");
     }
 }

@@ -23,9 +23,9 @@ mod unique_keys;
 
 pub use attributes::Attributes;
 pub use aws_iam::{AwsIamSettings, SignedRequest};
-pub use aws_response::{AwsIdentity, AwsSessionKeys, aws_error, entity_of};
+pub use aws_response::{AwsIdentity, AwsSessionKeys, aws_error, parse_aws_entity};
 pub use binding::{Binding, bind, check_binding_rule};
-pub use claims::{ClaimRules, Times};
+pub use claims::{ClaimMappings, Leeways};
 pub use client_assertion::ClientAssertion;
 pub use jwt::{Jwt, JwtSettings, KeySource, SUPPORTED_ALGORITHMS};
 pub use kubernetes::{KubernetesSettings, ServiceAccount};

@@ -54,24 +54,21 @@ impl Method {
     ///
     /// # Errors
     /// Fails with Consul's message if the type is unknown or the configuration is invalid.
-    pub fn of(method: &AuthMethod) -> Result<Self, InvalidObject> {
+    pub fn parse(method: &AuthMethod) -> Result<Self, InvalidObject> {
         let config = Value::Object(method.config.0.clone());
         let mut problems = Vec::new();
-        let read = read_object("", &config, &mut problems, |fields| match &*method.kind {
+        let parsed = read_object("", &config, &mut problems, |fields| match &*method.kind {
             "jwt" => {
                 let settings = JwtSettings::read(fields);
-                unset(fields, &OIDC_ONLY, "jwt").and(settings).map(Self::Jwt)
+                reject_if_set(fields, &OIDC_ONLY, "jwt").and(settings).map(Self::Jwt)
             }
             "kubernetes" => KubernetesSettings::read(fields).map(Self::Kubernetes),
             "aws-iam" => AwsIamSettings::read(fields).map(Self::AwsIam),
             "oidc" => {
                 let settings = OidcSettings::read(fields);
-                unset(fields, &JWT_ONLY, "oidc").and(settings).map(Self::Oidc)
+                reject_if_set(fields, &JWT_ONLY, "oidc").and(settings).map(Self::Oidc)
             }
-            _ => InvalidObject::because(format!(
-                "Type should be one of: [{}]",
-                METHOD_TYPES.join(" ")
-            )),
+            _ => InvalidObject::err(format!("Type should be one of: [{}]", METHOD_TYPES.join(" "))),
         });
         let invalid = |reason: String| InvalidObject(format!("Invalid Auth Method: {reason}"));
         if &*method.kind == "oidc" && method.max_token_ttl == GoDuration::ZERO {
@@ -80,35 +77,35 @@ impl Method {
         let is_known = METHOD_TYPES.contains(&&*method.kind);
         match problems.first().filter(|_| is_known) {
             Some(problem) => Err(invalid(format!("error decoding config: {problem}"))),
-            None => read.map_err(|InvalidObject(reason)| invalid(reason)),
+            None => parsed.map_err(|InvalidObject(reason)| invalid(reason)),
         }
     }
 
-    /// Like [`Self::of`], but for a method that is being written. Also rejects mistakes that would
+    /// Like [`Self::parse`], but for a method that is being written. Also rejects mistakes that would
     /// break only some logins of a stored method.
-    pub fn validated(method: &AuthMethod) -> Result<Self, InvalidObject> {
-        let read = Self::of(method)?;
-        let checked = match &read {
+    pub fn parse_strict(method: &AuthMethod) -> Result<Self, InvalidObject> {
+        let parsed = Self::parse(method)?;
+        let checked = match &parsed {
             Self::AwsIam(settings) => settings.validate(),
             _ => Ok(()),
         };
         checked
-            .and_then(|()| check_token_name_format(method, &read.blank()))
+            .and_then(|()| check_token_name_format(method, &parsed.blank_attributes()))
             .map_err(|reason| InvalidObject(format!("Invalid Auth Method: {reason}")))?;
-        Ok(read)
+        Ok(parsed)
     }
 
     /// Returns a warning if static checks show that a stored method would be rejected if written
     /// now.
     pub fn warning(method: &AuthMethod) -> Option<String> {
-        let read = match Self::of(method) {
-            Ok(read) => read,
+        let parsed = match Self::parse(method) {
+            Ok(parsed) => parsed,
             Err(error) => return Some(format!("its logins fail until it is updated: {error}")),
         };
-        if let Err(error) = Self::validated(method) {
+        if let Err(error) = Self::parse_strict(method) {
             return Some(format!("no longer accepted, and some of its logins may fail: {error}"));
         }
-        let ca = match &read {
+        let ca = match &parsed {
             Self::Jwt(JwtSettings {
                 source: KeySource::KeySet { ca, .. } | KeySource::Discovery { ca, .. },
                 ..
@@ -124,10 +121,10 @@ impl Method {
     }
 
     /// Returns all attributes this method can provide, with empty values.
-    pub fn blank(&self) -> Attributes {
+    pub fn blank_attributes(&self) -> Attributes {
         match self {
-            Self::Jwt(settings) => settings.blank(),
-            Self::Oidc(settings) => settings.tokens.blank(),
+            Self::Jwt(settings) => settings.blank_attributes(),
+            Self::Oidc(settings) => settings.tokens.blank_attributes(),
             Self::Kubernetes(_) => super::ServiceAccount::default().into(),
             Self::AwsIam(settings) => settings.attributes(&super::AwsIdentity::default()),
         }
@@ -136,7 +133,7 @@ impl Method {
 
 /// Consumes the settings in `names`, which do not apply to type `kind`, and rejects any that is
 /// set.
-fn unset(
+fn reject_if_set(
     fields: &mut Fields<'_, '_>,
     names: &[&'static str],
     kind: &str,
@@ -144,7 +141,7 @@ fn unset(
     let mut result = Ok(());
     for name in names {
         if fields.take(name).is_some_and(|(_, value)| !is_zero_value(value)) && result.is_ok() {
-            result = InvalidObject::because(format!("'{name}' must not be set for type {kind:?}"));
+            result = InvalidObject::err(format!("'{name}' must not be set for type {kind:?}"));
         }
     }
     result
@@ -157,7 +154,7 @@ mod tests {
     use super::*;
     use model::{Tenancy, acl::MethodConfig};
 
-    fn refused(kind: &str, config: &Value) -> String {
+    fn parse_error(kind: &str, config: &Value) -> String {
         let config = MethodConfig(config.as_object().unwrap().clone());
         let method = AuthMethod {
             kind: kind.into(),
@@ -165,7 +162,7 @@ mod tests {
             max_token_ttl: GoDuration::from_secs(60),
             ..AuthMethod::new(&Tenancy::default())
         };
-        Method::of(&method).unwrap_err().to_string()
+        Method::parse(&method).unwrap_err().to_string()
     }
 
     #[test]
@@ -198,7 +195,7 @@ mod tests {
             ),
             ("aws-iam", json!({}), "BoundIAMPrincipalARNs is required and must have at least 1"),
         ] {
-            let text = refused(kind, &config);
+            let text = parse_error(kind, &config);
             let has_prefix = text.starts_with("Invalid Auth Method: ");
             assert!(has_prefix && text.contains(expected), "{text}");
         }

@@ -23,10 +23,10 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use syntax::decoder::Fields;
 
 /// Time allowed to complete a login at the provider, in seconds.
-const PATIENCE: i64 = 600;
+const LOGIN_TIMEOUT_SECS: i64 = 600;
 
 /// Maximum length of a provider's error message that is passed on, in characters.
-const MAX_ERROR: usize = 400;
+const MAX_ERROR_CHARS: usize = 400;
 
 /// `client_assertion_type` of a JWT (RFC 7523, 2.2).
 const JWT_BEARER: &str = "urn:ietf:params:oauth:client-assertion-type:jwt-bearer";
@@ -59,7 +59,7 @@ pub struct OidcSettings {
     pkce: bool,
     redirects: Vec<Str>,
     scopes: Vec<Str>,
-    classes: Vec<Str>,
+    acr_values: Vec<Str>,
 }
 
 /// A login in progress.
@@ -81,7 +81,7 @@ impl OidcSettings {
         let (provider, ca) = (fields.text("OIDCDiscoveryURL"), fields.text("OIDCDiscoveryCACert"));
         let (client, secret) = (fields.text("OIDCClientID"), fields.text("OIDCClientSecret"));
         let redirects = fields.texts("AllowedRedirectURIs");
-        let (scopes, classes) = (fields.texts("OIDCScopes"), fields.texts("OIDCACRValues"));
+        let (scopes, acr_values) = (fields.texts("OIDCScopes"), fields.texts("OIDCACRValues"));
         let pkce = fields.flag("OIDCClientUsePKCE").unwrap_or(true);
         let assertion =
             fields.nested("OIDCClientAssertion", |fields| ClientAssertion::read(fields, &provider));
@@ -89,7 +89,7 @@ impl OidcSettings {
         let assertion = assertion.transpose()?;
         if assertion.is_some() && !secret.is_empty() {
             let text = "only one of 'OIDCClientSecret' and 'OIDCClientAssertion' may be set";
-            return InvalidObject::because(text);
+            return InvalidObject::err(text);
         }
         for (is_missing, field) in [
             (provider.is_empty(), "OIDCDiscoveryURL"),
@@ -98,7 +98,7 @@ impl OidcSettings {
             (redirects.is_empty(), "AllowedRedirectURIs"),
         ] {
             if is_missing {
-                return InvalidObject::because(format!("'{field}' must be set for type \"oidc\""));
+                return InvalidObject::err(format!("'{field}' must be set for type \"oidc\""));
             }
         }
         let secret = Secret::new(secret.to_string());
@@ -112,7 +112,7 @@ impl OidcSettings {
             pkce,
             redirects,
             scopes,
-            classes,
+            acr_values,
         })
     }
 
@@ -120,9 +120,9 @@ impl OidcSettings {
     /// because a local client listens on any free port.
     pub fn check_redirect(&self, url: &str) -> Result<(), InvalidObject> {
         match self.redirects.iter().any(|allowed| without_port(allowed) == without_port(url)) {
-            _ if url.is_empty() => InvalidObject::because("missing redirect_uri"),
+            _ if url.is_empty() => InvalidObject::err("missing redirect_uri"),
             true => Ok(()),
-            false => InvalidObject::because(format!("unauthorized redirect_uri: {url}")),
+            false => InvalidObject::err(format!("unauthorized redirect_uri: {url}")),
         }
     }
 
@@ -131,25 +131,27 @@ impl OidcSettings {
     pub fn state(&self, method: &str, login: &OidcLogin, nonce: &str) -> String {
         let login = serde_json::to_vec(login).unwrap_or_default();
         let login = URL_SAFE_NO_PAD.encode(login);
-        let code = self.code(&["state", method, nonce, &login]);
-        format!("{login}.{code}")
+        let mac = self.mac(&["state", method, nonce, &login]);
+        format!("{login}.{mac}")
     }
 
     /// Decodes a `state` parameter. Returns `None` if it is forged, expired, or was issued for
     /// another method or nonce.
     pub fn login(&self, method: &str, state: &str, nonce: &str, now: i64) -> Option<OidcLogin> {
-        let (login, code) = state.split_once('.')?;
-        let expected = self.code(&["state", method, nonce, login]);
+        let (login, mac) = state.split_once('.')?;
+        let expected = self.mac(&["state", method, nonce, login]);
         // Compare MACs of the MACs, so that timing reveals nothing about the expected value.
-        if self.code(&[code]) != self.code(&[&expected]) {
+        if self.mac(&[mac]) != self.mac(&[&expected]) {
             return None;
         }
         let login: OidcLogin = serde_json::from_slice(&URL_SAFE_NO_PAD.decode(login).ok()?).ok()?;
-        (login.began..=login.began.saturating_add(PATIENCE)).contains(&now).then_some(login)
+        (login.began..=login.began.saturating_add(LOGIN_TIMEOUT_SECS))
+            .contains(&now)
+            .then_some(login)
     }
 
     /// Computes an HMAC of `texts`, keyed with the client secret or assertion key.
-    fn code(&self, texts: &[&str]) -> String {
+    fn mac(&self, texts: &[&str]) -> String {
         let text: String = texts.iter().map(|text| format!("{} {text} ", text.len())).collect();
         let key = self.assertion.as_ref().map_or(&self.secret, |assertion| &assertion.key);
         hex::encode(hmac(key.expose().as_bytes(), text.as_bytes()))
@@ -157,20 +159,20 @@ impl OidcSettings {
 
     /// Derives the nonce that binds the ID token to this login.
     fn nonce(&self, state: &str) -> String {
-        self.code(&["nonce", state])
+        self.mac(&["nonce", state])
     }
 
     /// Derives the PKCE code verifier (RFC 7636). Deriving it lets any server finish the login
     /// without it passing through the browser.
     fn verifier(&self, state: &str) -> String {
-        self.code(&["pkce", state])
+        self.mac(&["pkce", state])
     }
 
     /// Builds the authorization URL from the provider's authorization `endpoint`.
     pub fn login_url(&self, endpoint: &str, login: &OidcLogin, state: &str) -> String {
         let scopes = ["openid"].into_iter().chain(self.scopes.iter().map(|scope| &**scope));
         let (scopes, nonce) = (scopes.collect::<Vec<_>>().join(" "), self.nonce(state));
-        let classes = self.classes.join(" ");
+        let acr_values = self.acr_values.join(" ");
         let challenge = URL_SAFE_NO_PAD.encode(Sha256::digest(self.verifier(state)));
         let mut fields = vec![
             ("client_id", &*self.client),
@@ -183,11 +185,11 @@ impl OidcSettings {
         if self.pkce {
             fields.extend([("code_challenge", &*challenge), ("code_challenge_method", "S256")]);
         }
-        if !classes.is_empty() {
-            fields.insert(0, ("acr_values", &classes));
+        if !acr_values.is_empty() {
+            fields.insert(0, ("acr_values", &acr_values));
         }
-        let mark = if endpoint.contains('?') { '&' } else { '?' };
-        format!("{endpoint}{mark}{}", form(&fields))
+        let separator = if endpoint.contains('?') { '&' } else { '?' };
+        format!("{endpoint}{separator}{}", form(&fields))
     }
 
     /// Returns the body and `Authorization` header of the token request that redeems `code`.
@@ -226,7 +228,7 @@ impl OidcSettings {
 
     /// Formats `error` and `error_description` of a token endpoint's error response (RFC 6749, 5.2)
     /// as one truncated line. Client credentials are redacted in case the provider echoes them.
-    pub fn error_of(&self, body: &[u8], auth: &ClientAuth) -> Option<String> {
+    pub fn format_error(&self, body: &[u8], auth: &ClientAuth) -> Option<String> {
         let response: Value = serde_json::from_slice(body).ok()?;
         let parts = ["error", "error_description"].map(|name| response[name].as_str());
         let mut text = parts.into_iter().flatten().collect::<Vec<_>>().join(": ");
@@ -238,7 +240,7 @@ impl OidcSettings {
         for echo in [basic, escaped(credential), credential.clone()] {
             text = text.replace(&echo, REDACTED);
         }
-        let text: String = text.chars().take(MAX_ERROR).collect();
+        let text: String = text.chars().take(MAX_ERROR_CHARS).collect();
         (!text.is_empty()).then(|| model::escaped(&text))
     }
 
@@ -253,7 +255,7 @@ impl OidcSettings {
             .map_err(InvalidObject)?;
         match jwt.claims["nonce"].as_str() == Some(&*self.nonce(state)) {
             true => Ok(()),
-            false => InvalidObject::because("Invalid ID token nonce."),
+            false => InvalidObject::err("Invalid ID token nonce."),
         }
     }
 
@@ -262,13 +264,17 @@ impl OidcSettings {
     ///
     /// # Errors
     /// Fails if a mapped claim has an unexpected type.
-    pub fn identify(&self, mut claims: Value, more: Value) -> Result<Attributes, InvalidObject> {
-        if let (Value::Object(claims), Value::Object(more)) = (&mut claims, more)
-            && claims.get("sub") == more.get("sub")
+    pub fn identify(
+        &self,
+        mut claims: Value,
+        userinfo: Value,
+    ) -> Result<Attributes, InvalidObject> {
+        if let (Value::Object(claims), Value::Object(userinfo)) = (&mut claims, userinfo)
+            && claims.get("sub") == userinfo.get("sub")
         {
-            claims.extend(more);
+            claims.extend(userinfo);
         }
-        self.tokens.facts(&claims).map_err(InvalidObject)
+        self.tokens.attributes(&claims).map_err(InvalidObject)
     }
 }
 
@@ -276,9 +282,10 @@ impl OidcSettings {
 fn without_port(url: &str) -> String {
     let (scheme, rest) = url.split_once("://").unwrap_or(("", url));
     let (host, path) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
-    let name = host.trim_end_matches(|sign: char| sign.is_ascii_digit()).strip_suffix(':');
-    let own = ["localhost", "127.0.0.1", "[::1]"].into_iter().find(|own| name == Some(*own));
-    format!("{scheme}://{}{path}", own.unwrap_or(host))
+    let name = host.trim_end_matches(|c: char| c.is_ascii_digit()).strip_suffix(':');
+    let loopback =
+        ["localhost", "127.0.0.1", "[::1]"].into_iter().find(|loopback| name == Some(*loopback));
+    format!("{scheme}://{}{path}", loopback.unwrap_or(host))
 }
 
 fn form(fields: &[(&str, &str)]) -> String {
@@ -341,7 +348,7 @@ mod tests {
     #[test]
     fn accepts_only_allowed_redirect_uris() {
         let settings = settings();
-        for (url, is_good) in [
+        for (url, is_allowed) in [
             ("http://localhost:9999/oidc/callback", true),
             ("http://localhost/oidc/callback", true),
             ("https://ui/oidc", true),
@@ -350,7 +357,7 @@ mod tests {
             ("http://localhost:1@evil/oidc/callback", false),
             ("", false),
         ] {
-            assert_eq!(settings.check_redirect(url).is_ok(), is_good, "{url}");
+            assert_eq!(settings.check_redirect(url).is_ok(), is_allowed, "{url}");
         }
     }
 
@@ -373,8 +380,8 @@ mod tests {
         let settings = settings();
         let check = |audience: &str, nonce: &str| {
             let claims = json!({"iss": "http://provider", "aud": audience, "iat": 1_000, "exp": 2_000, "nonce": nonce});
-            let (algorithm, signed) = ("RS256".to_owned(), String::new());
-            let jwt = Jwt { algorithm, key_id: None, claims, signed, signature: Vec::new() };
+            let (algorithm, signing_input) = ("RS256".to_owned(), String::new());
+            let jwt = Jwt { algorithm, key_id: None, claims, signing_input, signature: Vec::new() };
             settings.check(&jwt, "s", 1_000).map_err(|error| error.to_string())
         };
         assert_eq!(check("consul", &settings.nonce("s")), Ok(()));
@@ -386,9 +393,9 @@ mod tests {
     fn ignores_userinfo_of_another_subject() {
         let claims = json!({"sub": "1", "name": "Ann"});
         let email = |sub: &str| {
-            let more = json!({"sub": sub, "email": "ann@corp"});
-            let facts = settings().identify(claims.clone(), more).unwrap();
-            facts.values["value.email"].clone()
+            let userinfo = json!({"sub": sub, "email": "ann@corp"});
+            let attributes = settings().identify(claims.clone(), userinfo).unwrap();
+            attributes.values["value.email"].clone()
         };
         assert_eq!((email("1"), email("2")), ("ann@corp".to_owned(), String::new()));
     }

@@ -6,16 +6,16 @@ use serde_json::Value;
 use super::{Jwt, SUPPORTED_ALGORITHMS};
 
 /// Maximum number of keys read from one set.
-const MOST_KEYS: usize = 100;
+const MAX_KEYS: usize = 100;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SigningKey {
     /// RSA, as big-endian numbers without leading zeros.
     Rsa { modulus: Vec<u8>, exponent: Vec<u8> },
     /// An uncompressed point on a NIST curve. The length identifies the curve.
-    Curve(Vec<u8>),
+    Ecdsa(Vec<u8>),
     /// Ed25519.
-    Edwards(Vec<u8>),
+    Ed25519(Vec<u8>),
 }
 
 /// A JWKS, as served at a provider's `jwks_uri`.
@@ -29,7 +29,7 @@ pub struct KeySet {
 impl KeySet {
     /// Parses a JWKS, skipping keys of unknown types and keys not intended for signatures.
     pub fn read(set: &Value) -> Self {
-        let keys = set["keys"].as_array().into_iter().flatten().take(MOST_KEYS);
+        let keys = set["keys"].as_array().into_iter().flatten().take(MAX_KEYS);
         let keys =
             keys.filter_map(|key| Some((key["kid"].as_str().map(str::to_owned), read(key)?)));
         Self { keys: keys.collect(), algorithms: Vec::new() }
@@ -37,20 +37,20 @@ impl KeySet {
 
     /// Adds the algorithms from the provider's discovery document.
     #[must_use]
-    pub fn announced_by(self, discovery: &Value) -> Self {
+    pub fn with_discovery_algorithms(self, discovery: &Value) -> Self {
         let announced = discovery["id_token_signing_alg_values_supported"].as_array();
-        let is_announced = |name: &&str| announced.into_iter().flatten().any(|one| one == name);
+        let is_announced = |name: &&str| announced.into_iter().flatten().any(|alg| alg == name);
         let algorithms = SUPPORTED_ALGORITHMS.into_iter().filter(is_announced);
         Self { algorithms: algorithms.map(str::to_owned).collect(), ..self }
     }
 
     /// Returns the keys that may have signed `jwt`, based on its key ID.
     pub fn candidates<'k>(&'k self, jwt: &'k Jwt) -> impl Iterator<Item = &'k SigningKey> {
-        let is_meant = |name: &Option<String>| match (name, &jwt.key_id) {
-            (Some(name), Some(wanted)) => name == wanted,
+        let matches_key_id = |name: &Option<String>| match (name, &jwt.key_id) {
+            (Some(name), Some(key_id)) => name == key_id,
             _ => true,
         };
-        self.keys.iter().filter(move |(name, _)| is_meant(name)).map(|(_, key)| key)
+        self.keys.iter().filter(move |(name, _)| matches_key_id(name)).map(|(_, key)| key)
     }
 }
 
@@ -64,10 +64,13 @@ fn read(key: &Value) -> Option<SigningKey> {
     };
     match key["kty"].as_str()? {
         "RSA" => {
-            let whole = |bytes: Vec<u8>| -> Vec<u8> {
+            let strip_leading_zeros = |bytes: Vec<u8>| -> Vec<u8> {
                 bytes.into_iter().skip_while(|byte| *byte == 0).collect()
             };
-            Some(SigningKey::Rsa { modulus: whole(number("n")?), exponent: whole(number("e")?) })
+            Some(SigningKey::Rsa {
+                modulus: strip_leading_zeros(number("n")?),
+                exponent: strip_leading_zeros(number("e")?),
+            })
         }
         "EC" => {
             let length = match key["crv"].as_str()? {
@@ -78,9 +81,9 @@ fn read(key: &Value) -> Option<SigningKey> {
             };
             let (x, y) = (number("x")?, number("y")?);
             let is_point = x.len() == length && y.len() == length;
-            is_point.then(|| SigningKey::Curve([vec![4], x, y].concat()))
+            is_point.then(|| SigningKey::Ecdsa([vec![4], x, y].concat()))
         }
-        "OKP" if key["crv"] == "Ed25519" => Some(SigningKey::Edwards(number("x")?)),
+        "OKP" if key["crv"] == "Ed25519" => Some(SigningKey::Ed25519(number("x")?)),
         _ => None,
     }
 }

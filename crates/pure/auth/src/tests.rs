@@ -24,8 +24,8 @@ fn method(kind: &str, config: &Value) -> AuthMethod {
     }
 }
 
-fn merged(mut base: Value, more: &Value) -> Value {
-    base.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+fn merged(mut base: Value, overrides: &Value) -> Value {
+    base.as_object_mut().unwrap().extend(overrides.as_object().unwrap().clone());
     base
 }
 
@@ -34,24 +34,24 @@ fn mappings() -> Value {
 }
 
 fn jwt_settings(config: &Value) -> JwtSettings {
-    match Method::validated(&method("jwt", &merged(mappings(), config))) {
+    match Method::parse_strict(&method("jwt", &merged(mappings(), config))) {
         Ok(Method::Jwt(settings)) => settings,
         other => panic!("{other:?}"),
     }
 }
 
-fn oidc_method(more: &Value) -> AuthMethod {
+fn oidc_method(overrides: &Value) -> AuthMethod {
     let config = json!({
         "OIDCDiscoveryURL": "https://idp",
         "OIDCClientID": "consul",
         "OIDCClientSecret": "hunter2",
         "AllowedRedirectURIs": ["https://ui"],
     });
-    method("oidc", &merged(merged(config, &mappings()), more))
+    method("oidc", &merged(merged(config, &mappings()), overrides))
 }
 
-fn oidc_settings(more: &Value) -> OidcSettings {
-    match Method::validated(&oidc_method(more)) {
+fn oidc_settings(overrides: &Value) -> OidcSettings {
+    match Method::parse_strict(&oidc_method(overrides)) {
         Ok(Method::Oidc(settings)) => settings,
         other => panic!("{other:?}"),
     }
@@ -122,7 +122,8 @@ fn missing_claim_does_not_match_pattern() {
 
 #[test]
 fn selector_excluding_empty_string_requires_the_claim() {
-    let callers = [json!({}), json!({"svc": ""}), json!({"svc": "web"})].map(|one| caller(&one));
+    let callers =
+        [json!({}), json!({"svc": ""}), json!({"svc": "web"})].map(|claims| caller(&claims));
     for selector in [
         r#"value.svc != """#,
         r#"not (value.svc == "")"#,
@@ -161,8 +162,8 @@ fn malformed_tokens_are_rejected() {
         let error = identify(&static_keys(), &merged(json!({"iat": NOW}), &claims)).unwrap_err();
         assert!(error.contains(reason), "{error}");
     }
-    let twice = encoded(r#"{"alg":"RS256"}"#, r#"{"a":{"b":1,"b":2}}"#);
-    assert!(Jwt::parse(&twice).unwrap_err().contains("unique keys"));
+    let duplicate_keys = encoded(r#"{"alg":"RS256"}"#, r#"{"a":{"b":1,"b":2}}"#);
+    assert!(Jwt::parse(&duplicate_keys).unwrap_err().contains("unique keys"));
     let critical = encoded(r#"{"alg":"RS256","crit":["x"]}"#, "{}");
     assert!(Jwt::parse(&critical).unwrap_err().contains("crit"));
     let index = merged(static_keys(), &json!({"ClaimMappings": {"/g/00": "first"}}));
@@ -201,12 +202,14 @@ fn discovery_applies_id_token_rules() {
 #[test]
 fn configured_algorithms_override_announced_ones() {
     let discovery = json!({"id_token_signing_alg_values_supported": ["ES256", "HS256", "none"]});
-    let announced = KeySet::default().announced_by(&discovery).algorithms;
+    let announced = KeySet::default().with_discovery_algorithms(&discovery).algorithms;
     assert_eq!(announced, ["ES256"]);
-    let open = jwt_settings(&json!({"OIDCDiscoveryURL": "u"}));
-    assert!(open.allows_algorithm("ES256", &announced));
-    assert!(!open.allows_algorithm("RS256", &announced));
-    assert!(open.allows_algorithm("RS256", &[]) && !open.allows_algorithm("ES256", &[]));
+    let unrestricted = jwt_settings(&json!({"OIDCDiscoveryURL": "u"}));
+    assert!(unrestricted.allows_algorithm("ES256", &announced));
+    assert!(!unrestricted.allows_algorithm("RS256", &announced));
+    assert!(
+        unrestricted.allows_algorithm("RS256", &[]) && !unrestricted.allows_algorithm("ES256", &[])
+    );
     let fixed = jwt_settings(&json!({"OIDCDiscoveryURL": "u", "JWTSupportedAlgs": ["PS256"]}));
     assert!(fixed.allows_algorithm("PS256", &announced));
     assert!(!fixed.allows_algorithm("ES256", &announced));
@@ -219,8 +222,8 @@ fn parameter<'f>(form: &'f str, name: &str) -> Option<&'f str> {
 #[test]
 fn pkce_is_enabled_by_default() {
     let login = OidcLogin { redirect: "r".into(), meta: [].into(), began: NOW, salt: (1, 2) };
-    let requests = |more: Value, state: &str| {
-        let settings = oidc_settings(&more);
+    let requests = |overrides: Value, state: &str| {
+        let settings = oidc_settings(&overrides);
         let (form, _) = settings.exchange(&login, state, "c", &ClientAuth::Basic);
         (settings.login_url("https://idp/auth", &login, state), form)
     };
@@ -238,23 +241,23 @@ fn pkce_is_enabled_by_default() {
 #[test]
 fn client_assertion_private_key_is_redacted() {
     let assertion = json!({"OIDCClientAssertion": {"PrivateKey": {"pem_key": "hunter3"}}});
-    let both = Method::of(&oidc_method(&assertion)).unwrap_err().to_string();
+    let both = Method::parse(&oidc_method(&assertion)).unwrap_err().to_string();
     assert!(both.contains("only one of"), "{both}");
     let config = merged(assertion, &json!({"OIDCClientSecret": ""}));
     assert!(!format!("{:?}", oidc_settings(&config)).contains("hunter3"));
-    let hidden = oidc_method(&config).redacted();
-    assert_eq!(hidden.config.0["OIDCClientAssertion"]["PrivateKey"]["pem_key"], REDACTED);
-    assert!(hidden.validate().unwrap_err().to_string().contains("write the secret itself"));
+    let redacted = oidc_method(&config).redacted();
+    assert_eq!(redacted.config.0["OIDCClientAssertion"]["PrivateKey"]["pem_key"], REDACTED);
+    assert!(redacted.validate().unwrap_err().to_string().contains("write the secret itself"));
     let snake = method("oidc", &json!({"oidc_client_secret": "hunter2"})).redacted();
     assert_eq!(snake.config.0["oidc_client_secret"], REDACTED);
     let curve = json!({"OIDCClientAssertion": {"KeyAlgorithm": "ES256"}});
-    assert!(Method::of(&oidc_method(&curve)).unwrap_err().to_string().contains("not supported"));
+    assert!(Method::parse(&oidc_method(&curve)).unwrap_err().to_string().contains("not supported"));
 }
 
 #[test]
 fn token_endpoint_error_omits_client_secret() {
     let body = br#"{"error":"invalid_client","error_description":"hunter2\nhas expired"}"#;
-    let error = oidc_settings(&json!({})).error_of(body, &ClientAuth::Form);
+    let error = oidc_settings(&json!({})).format_error(body, &ClientAuth::Form);
     assert_eq!(error.as_deref(), Some("invalid_client: <hidden>\\nhas expired"));
 }
 
@@ -263,7 +266,7 @@ fn settings_of_the_other_type_are_accepted_only_when_unset() {
     let unset = json!({"OIDCClientID": "", "OIDCClientAssertion": null, "OIDCScopes": null});
     jwt_settings(&merged(static_keys(), &unset));
     oidc_settings(&json!({"JWKSURL": "", "JWTValidationPubKeys": null, "ClockSkewLeeway": 0}));
-    let error = Method::of(&oidc_method(&json!({"BoundIssuer": "x"}))).unwrap_err().to_string();
+    let error = Method::parse(&oidc_method(&json!({"BoundIssuer": "x"}))).unwrap_err().to_string();
     assert_eq!(error, "Invalid Auth Method: 'BoundIssuer' must not be set for type \"oidc\"");
 }
 
@@ -277,11 +280,11 @@ fn token_names_follow_the_format_and_have_a_maximum_length() {
         |format, claim: &str| token_name(&named(format), &caller(&json!({"svc": claim}))).unwrap();
     assert_eq!(&*name("${auth_method_type}-${auth_method_name}-${value.svc}", "Web"), "jwt-m-Web");
     assert_eq!((&*name("", "Web"), name("${value.svc}", &"x".repeat(999)).len()), ("", 256));
-    let error = Method::validated(&named("${value.nope}")).unwrap_err().to_string();
+    let error = Method::parse_strict(&named("${value.nope}")).unwrap_err().to_string();
     assert!(error.contains("invalid TokenNameFormat: unknown variable"), "{error}");
     let token = Token::new(&Tenancy::default(), "a".into(), Secret::default());
     let with = |name: &str| Token { name: name.into(), ..token.clone() };
-    assert_ne!(with("a").sealed().hash, with("").sealed().hash);
+    assert_ne!(with("a").with_hash().hash, with("").with_hash().hash);
     assert!(with(&"x".repeat(257)).normalised().is_err());
 }
 
@@ -299,7 +302,7 @@ fn aws_method(arns: &[&str]) -> AuthMethod {
 }
 
 fn aws_settings(arns: &[&str]) -> AwsIamSettings {
-    match Method::of(&aws_method(arns)) {
+    match Method::parse(&aws_method(arns)) {
         Ok(Method::AwsIam(settings)) => settings,
         other => panic!("{other:?}"),
     }
@@ -351,16 +354,16 @@ fn bound_arn_allows_only_trailing_wildcard() {
     let identity = response("GetCallerIdentity", FIELDS);
     let admits =
         |arns: &[&str], path| aws_settings(arns).identify(&identity, Some(&role(path))).is_ok();
-    assert!(Method::validated(&aws_method(&["arn:aws:iam::1:*"])).is_ok());
+    assert!(Method::parse_strict(&aws_method(&["arn:aws:iam::1:*"])).is_ok());
     assert!(admits(&["arn:aws:iam::1:*"], "/eu/") && !admits(&["arn:aws:iam::11:*"], "/eu/"));
     for inner in ["arn:aws:iam::1:role/*/shop", "arn:aws:iam::1:role/*/*"] {
-        let error = Method::validated(&aws_method(&[inner])).unwrap_err().to_string();
+        let error = Method::parse_strict(&aws_method(&[inner])).unwrap_err().to_string();
         assert!(error.contains("Only one wildcard is allowed at the end"), "{error}");
         // A stored method keeps its other entries.
         assert!(!admits(&[inner], "/*/") && admits(&[inner, SHOP], "/"));
         assert_eq!(aws_settings(&[SHOP, inner]).ineffective_principal(), Some(inner));
     }
-    assert!(Method::of(&aws_method(&["arn:aws:iam::*"])).is_err());
+    assert!(Method::parse(&aws_method(&["arn:aws:iam::*"])).is_err());
 }
 
 proptest! {
@@ -368,7 +371,7 @@ proptest! {
     fn no_aws_response_causes_a_panic(at in 0..200_usize, noise in "[<>/&;!\\[\\]\"a-c#é -]{0,12}") {
         let mut text = response("GetCallerIdentity", FIELDS);
         text.insert_str(at, &noise);
-        let _ = (entity_of(&text), aws_error(&text), AwsSessionKeys::of_web_identity(&text));
+        let _ = (parse_aws_entity(&text), aws_error(&text), AwsSessionKeys::from_web_identity(&text));
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! `TokenNameFormat`: the template for the names of tokens that logins create.
 
-use super::{Attributes, interpolation::substituted};
+use super::{Attributes, interpolation::substitute};
 use model::{
     Str,
     acl::{AuthMethod, InvalidObject, MAX_TOKEN_NAME},
@@ -15,7 +15,7 @@ pub fn token_name(method: &AuthMethod, caller: &Attributes) -> Result<Str, Inval
     let mut values = caller.values.clone();
     values.insert("auth_method_type".to_owned(), method.kind.to_string());
     values.insert("auth_method_name".to_owned(), method.name.to_string());
-    let name = substituted(&method.token_name_format, &values, str::to_owned)
+    let name = substitute(&method.token_name_format, &values, str::to_owned)
         .map_err(|reason| InvalidObject(format!("invalid TokenNameFormat: {reason}")))?;
     Ok(name.chars().take(MAX_TOKEN_NAME).collect::<String>().into())
 }
@@ -30,7 +30,7 @@ pub fn check_token_name_format(
 ) -> Result<(), InvalidObject> {
     if method.token_name_format.chars().count() > MAX_TOKEN_NAME {
         let text = format!("TokenNameFormat is longer than {MAX_TOKEN_NAME} characters");
-        return InvalidObject::because(text);
+        return InvalidObject::err(text);
     }
     token_name(method, blank).map(drop)
 }

@@ -12,7 +12,7 @@ pub(crate) enum Address {
 }
 
 /// Parses a space-separated list of addresses.
-pub(crate) fn all(key: &'static str, text: &str) -> Result<Vec<Address>, AddressError> {
+pub(crate) fn parse_list(key: &'static str, text: &str) -> Result<Vec<Address>, AddressError> {
     text.split_whitespace()
         .map(|word| match word.strip_prefix("unix://") {
             Some(path) => Ok(Address::Unix(path.into())),
@@ -24,8 +24,8 @@ pub(crate) fn all(key: &'static str, text: &str) -> Result<Vec<Address>, Address
 }
 
 /// Parses a space-separated list of IP addresses, rejecting Unix sockets.
-pub(crate) fn all_ips(key: &'static str, text: &str) -> Result<Vec<IpAddr>, AddressError> {
-    all(key, text)?
+pub(crate) fn parse_ip_list(key: &'static str, text: &str) -> Result<Vec<IpAddr>, AddressError> {
+    parse_list(key, text)?
         .into_iter()
         .map(|address| match address {
             Address::Ip(ip) => Ok(ip),
@@ -35,12 +35,15 @@ pub(crate) fn all_ips(key: &'static str, text: &str) -> Result<Vec<IpAddr>, Addr
 }
 
 /// Parses a single IP address. Returns `None` if `text` is blank.
-pub(crate) fn one_ip(key: &'static str, text: &str) -> Result<Option<IpAddr>, AddressError> {
-    let ips = all_ips(key, text)?;
+pub(crate) fn parse_single_ip(
+    key: &'static str,
+    text: &str,
+) -> Result<Option<IpAddr>, AddressError> {
+    let ips = parse_ip_list(key, text)?;
     match ips.as_slice() {
         [] => Ok(None),
         [ip] => Ok(Some(*ip)),
-        _ => Err(AddressError::Several {
+        _ => Err(AddressError::Multiple {
             key,
             text: ips.iter().map(ToString::to_string).collect::<Vec<_>>().join(" "),
         }),
@@ -60,7 +63,7 @@ mod tests {
     #[test]
     fn parses_ip_addresses_and_unix_sockets() {
         assert_eq!(
-            all("k", " 1.2.3.4 [::] ::ffff:5.6.7.8 unix:///a/b ").unwrap(),
+            parse_list("k", " 1.2.3.4 [::] ::ffff:5.6.7.8 unix:///a/b ").unwrap(),
             [
                 Address::Ip("1.2.3.4".parse().unwrap()),
                 Address::Ip("::".parse().unwrap()),
@@ -72,18 +75,21 @@ mod tests {
 
     #[test]
     fn rejects_hostnames_and_ports() {
-        let text = |text| all("bind_addr", text).unwrap_err().to_string();
+        let text = |text| parse_list("bind_addr", text).unwrap_err().to_string();
         assert_eq!(text("localhost"), "bind_addr: invalid ip address: localhost");
         assert_eq!(text("1.2.3.4:80"), "bind_addr: invalid ip address: 1.2.3.4:80");
     }
 
     #[test]
     fn single_ip_rejects_lists_and_sockets() {
-        assert_eq!(one_ip("k", " ").unwrap(), None);
+        assert_eq!(parse_single_ip("k", " ").unwrap(), None);
         assert_eq!(
-            one_ip("k", "1.1.1.1 2.2.2.2").unwrap_err().to_string(),
+            parse_single_ip("k", "1.1.1.1 2.2.2.2").unwrap_err().to_string(),
             "k: multiple addresses found: 1.1.1.1 2.2.2.2"
         );
-        assert_eq!(one_ip("k", "unix://x").unwrap_err().to_string(), "k cannot be a unix socket");
+        assert_eq!(
+            parse_single_ip("k", "unix://x").unwrap_err().to_string(),
+            "k cannot be a unix socket"
+        );
     }
 }

@@ -5,6 +5,7 @@
 //! first invalid setting aborts the build; non-fatal problems are returned as [`Warning`]s.
 
 mod acl;
+mod agent_tokens;
 mod audit;
 mod autopilot;
 mod bootstrap;
@@ -18,7 +19,6 @@ mod listeners;
 mod logging;
 mod metrics_proxy;
 mod node;
-mod own_tokens;
 mod request_limits;
 mod telemetry;
 mod tls;
@@ -36,25 +36,25 @@ use model::peering::PeeringSwitch;
 
 use crate::environment::Environment;
 use crate::error::ConfigError;
-use crate::read::{self, duration, switch};
+use crate::read::{self, duration, is_enabled};
 use crate::settings::Settings;
 use crate::support;
 use crate::template;
 use crate::warning::Warning;
 use crate::watch::Watch;
 
+pub use self::agent_tokens::{AgentTokenConfig, AgentTokenKind};
 pub use self::audit::AuditSink;
 pub use self::cluster::ClusterAddresses;
 pub use self::connect::{ConnectConfig, IntentionPolicy};
-pub use self::definitions::{CheckRules, Definition, Definitions};
+pub use self::definitions::{CheckSettings, Definition, Definitions};
 pub use self::dns::{DnsConfig, RecursorStrategy, Soa};
 pub use self::gossip::GossipKeys;
-pub use self::limits::{LeaveRules, Limits, Performance};
+pub use self::limits::{LeaveConfig, Limits, Performance};
 pub use self::listeners::{ListenAddr, Listeners, Ports};
 pub use self::logging::{LogConfig, LogFile, LogLevel};
 pub use self::metrics_proxy::MetricsProxy;
 pub use self::node::{NodeConfig, NodeId};
-pub use self::own_tokens::{OwnToken, OwnTokens};
 pub use self::request_limits::{RequestLimitMode, RequestLimits};
 pub use self::telemetry::{MetricFilter, TelemetryConfig};
 pub use self::tls::{TlsAuthority, TlsConfig, TlsFile, TlsIdentity, TlsSection, TlsVersion};
@@ -90,7 +90,7 @@ pub struct AgentConfig {
     /// `tls`: TLS settings for HTTPS, gRPC and internal RPC.
     pub tls: TlsConfig,
     /// `acl.tokens`: the agent's tokens.
-    pub own_tokens: OwnTokens,
+    pub agent_tokens: AgentTokenConfig,
     pub acl: AclSettings,
     /// `peering.enabled`: enables cluster peering.
     pub peering: PeeringSwitch,
@@ -111,12 +111,12 @@ pub struct AgentConfig {
     pub default_query_time: Duration,
     /// `max_query_time`: maximum wait time of a blocking query.
     pub max_query_time: Duration,
-    pub checks: CheckRules,
+    pub checks: CheckSettings,
     /// `enable_central_service_config`: merges config entry defaults into this node's proxies.
     pub central_service_config: bool,
     pub logging: LogConfig,
     /// Graceful-leave behavior on SIGTERM and SIGINT.
-    pub leave: LeaveRules,
+    pub leave: LeaveConfig,
     pub telemetry: TelemetryConfig,
     /// `audit`: audit log sinks; empty if auditing is disabled.
     pub audit: Vec<AuditSink>,
@@ -150,11 +150,11 @@ impl AgentConfig {
         settings: Settings,
         environment: &Environment,
     ) -> Result<(Self, Vec<Warning>), ConfigError> {
-        tls::check_places(&settings)?;
+        tls::check_key_placement(&settings)?;
         let mut warnings = support::check(&settings)?;
-        read::check_forms(&settings)?;
+        read::check_durations_and_ports(&settings)?;
         let dev = settings.is_dev();
-        let server = switch(&settings, "server");
+        let server = is_enabled(&settings, "server");
         if let Some(other) = settings.int("raft_protocol").filter(|version| *version != 3) {
             return Err(ConfigError::RaftProtocol(other));
         }
@@ -165,15 +165,17 @@ impl AgentConfig {
         let listeners = Listeners::build(&resolved, &ports, &mut warnings)?;
         let tls = TlsConfig::build(&settings, &ports, &mut warnings)?;
         let acl = acl::build(&settings)?;
-        let is_closed = acl.enabled && acl.default_policy == DefaultPolicy::Deny;
-        warnings.extend(open_api(&resolved, &listeners, &tls).filter(|_| !is_closed));
+        let denies_by_default = acl.enabled && acl.default_policy == DefaultPolicy::Deny;
+        warnings.extend(
+            exposed_api_warning(&resolved, &listeners, &tls).filter(|_| !denies_by_default),
+        );
         let tagged = cluster.tagged(&resolved)?;
         let node = NodeConfig::build(&settings, environment, tagged, &mut warnings)?;
         let data_dir = data_dir(&settings, &mut warnings)?;
         let (bootstrap, bootstrap_expect) = bootstrap::build(&settings, server, &mut warnings)?;
         unique::check(&listeners, &cluster)?;
-        let checks = CheckRules::build(&settings)?;
-        if checks.enable_remote_scripts && !is_closed {
+        let checks = CheckSettings::build(&settings)?;
+        if checks.enable_remote_scripts && !denies_by_default {
             warnings.push(Warning::RemoteScripts);
         }
         let config = Self {
@@ -183,38 +185,38 @@ impl AgentConfig {
             bootstrap_expect,
             data_dir,
             pid_file: settings.text("pid_file").map(PathBuf::from),
-            auto_reload: switch(&settings, "auto_reload_config"),
+            auto_reload: is_enabled(&settings, "auto_reload_config"),
             cluster,
             listeners,
             ports,
             tls,
-            own_tokens: OwnTokens::build(&settings),
+            agent_tokens: AgentTokenConfig::build(&settings),
             acl,
             peering: connect::peering_switch(&settings),
             connect: ConnectConfig::build(&settings)?,
             default_intention_policy: IntentionPolicy::build(&settings)?,
             ui: UiConfig::build(&settings)?,
             dns: DnsConfig::build(&resolved, &node.datacenter)?,
-            http_use_cache: switch(&settings, "http_config.use_cache"),
+            http_use_cache: is_enabled(&settings, "http_config.use_cache"),
             response_headers: settings.map("http_config.response_headers"),
             limits: Limits::build(&settings)?,
             performance: Performance::build(&settings)?,
             default_query_time: duration(&settings, "default_query_time")?,
             max_query_time: duration(&settings, "max_query_time")?,
             checks,
-            central_service_config: switch(&settings, "enable_central_service_config"),
+            central_service_config: is_enabled(&settings, "enable_central_service_config"),
             logging: LogConfig::build(&settings)?,
-            leave: LeaveRules::build(&settings, server),
+            leave: LeaveConfig::build(&settings, server),
             telemetry: TelemetryConfig::build(&settings, &mut warnings)?,
             audit: audit::build(&settings, &mut warnings)?,
             autopilot: autopilot::build(&settings)?,
             gossip_keys: GossipKeys::build(&settings, &mut warnings)?,
-            disable_remote_exec: switch(&settings, "disable_remote_exec"),
-            translate_wan_addrs: switch(&settings, "translate_wan_addrs"),
-            coordinates: !switch(&settings, "disable_coordinates"),
+            disable_remote_exec: is_enabled(&settings, "disable_remote_exec"),
+            translate_wan_addrs: is_enabled(&settings, "translate_wan_addrs"),
+            coordinates: !is_enabled(&settings, "disable_coordinates"),
             definitions: Definitions::build(&settings),
             watches: watches::build(&settings, &mut warnings)?,
-            enable_debug: switch(&settings, "enable_debug"),
+            enable_debug: is_enabled(&settings, "enable_debug"),
             node,
             settings,
         };
@@ -235,15 +237,19 @@ impl AgentConfig {
 
 /// Returns a warning if the HTTP API listens on a non-loopback address. HTTPS listeners that
 /// require client certificates are exempt.
-fn open_api(settings: &Settings, listeners: &Listeners, tls: &TlsConfig) -> Option<Warning> {
+fn exposed_api_warning(
+    settings: &Settings,
+    listeners: &Listeners,
+    tls: &TlsConfig,
+) -> Option<Warning> {
     let http = listeners.http.iter().map(|address| ("addresses.http", address));
     let https = listeners.https.iter().map(|address| ("addresses.https", address));
     let all = http.chain(https.filter(|_| !tls.https.verify_incoming));
-    let open = all.filter(|(_, address)| match address {
+    let exposed = all.filter(|(_, address)| match address {
         ListenAddr::Tcp(address) => !address.ip().to_canonical().is_loopback(),
         ListenAddr::Unix(_) => false,
     });
-    let (mut keys, addresses): (Vec<_>, Vec<_>) = open
+    let (mut keys, addresses): (Vec<_>, Vec<_>) = exposed
         .map(|(key, address)| {
             let is_inherited = settings.text_or_empty(key).trim().is_empty();
             (if is_inherited { "client_addr" } else { key }, address.to_string())

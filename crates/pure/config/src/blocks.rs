@@ -5,7 +5,7 @@
 use serde_json::{Map, Value};
 
 /// Definition fields that are true lists of objects, lowercased and without underscores.
-const LISTS: &[&str] = &["checks", "upstreams", "paths", "envoyextensions"];
+const LIST_FIELDS: &[&str] = &["checks", "upstreams", "paths", "envoyextensions"];
 
 /// Replaces each single-object list with the object, except in true list fields.
 pub(crate) fn unwrap(definition: Map<String, Value>) -> Map<String, Value> {
@@ -40,9 +40,9 @@ fn unwrap_field(stays_list: bool, value: Value) -> Value {
 /// Returns `true` for a list field, ignoring case and underscores (`EnvoyExtensions`,
 /// `envoy_extensions`).
 fn is_list(name: &str) -> bool {
-    let plain: String =
+    let normalized: String =
         name.chars().filter(|c| *c != '_').map(|c| c.to_ascii_lowercase()).collect();
-    LISTS.contains(&plain.as_str())
+    LIST_FIELDS.contains(&normalized.as_str())
 }
 
 #[cfg(test)]
@@ -61,7 +61,7 @@ mod tests {
             connect { sidecar_service { proxy { upstreams { destination_name = "db" } config { x = 1 } } } }
             Proxy { Expose { Paths = [ { path = "/a" } ] } }
         "#;
-        let Value::Object(typed) = syntax::hcl::parse(text).unwrap() else { panic!("an object") };
+        let Value::Object(parsed) = syntax::hcl::parse(text).unwrap() else { panic!("an object") };
         let expected = json!({
             "name": "web",
             "tags": ["a"],
@@ -74,16 +74,16 @@ mod tests {
             }}},
             "Proxy": {"Expose": {"Paths": [{"path": "/a"}]}},
         });
-        assert_eq!(Value::Object(unwrap(typed)), expected);
+        assert_eq!(Value::Object(unwrap(parsed)), expected);
     }
 
     #[test]
     fn repeated_blocks_stay_a_list() {
-        let Value::Object(typed) =
+        let Value::Object(parsed) =
             syntax::hcl::parse("check { id = \"a\" } check { id = \"b\" }").unwrap()
         else {
             panic!("an object")
         };
-        assert_eq!(Value::Object(unwrap(typed)), json!({"check": [{"id": "a"}, {"id": "b"}]}));
+        assert_eq!(Value::Object(unwrap(parsed)), json!({"check": [{"id": "a"}, {"id": "b"}]}));
     }
 }

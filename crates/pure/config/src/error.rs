@@ -15,7 +15,7 @@ pub use self::tls::TlsSettingError;
 pub enum ConfigError {
     /// All configured security settings that this version cannot enforce.
     #[error("these security settings are not supported by this version; remove them to start without that protection: {}", format_errors(.0))]
-    Refused(Vec<Refusal>),
+    Rejected(Vec<RejectedSetting>),
     /// A definition that is invalid on its own.
     #[error("{section}[{index}]: {cause} ({origin})")]
     Definition {
@@ -52,7 +52,7 @@ pub enum ConfigError {
     TooLarge { key: &'static str, value: i64 },
     /// A value outside the allowed set.
     #[error("{key} must be {choices}, not {value:?}")]
-    NotAChoice {
+    InvalidChoice {
         key: &'static str,
         value: String,
         /// The allowed values, formatted for the message.
@@ -75,7 +75,7 @@ pub enum ConfigError {
     ContentPath(String),
     /// `ui_config.content_path` would shadow the HTTP API.
     #[error("ui_config.content_path {0:?} would hide the HTTP API, which is below /v1/")]
-    ContentPathOfApi(String),
+    ContentPathShadowsApi(String),
     /// `ui_config.metrics_proxy.base_url` is invalid. The URL is omitted because it may contain a
     /// password.
     #[error(
@@ -95,7 +95,7 @@ pub enum ConfigError {
     NodeId { value: String },
     /// `node_meta` violates the catalog's rules.
     #[error("node_meta invalid: {0}")]
-    NodeMeta(MetaProblem),
+    NodeMeta(NodeMetaError),
     /// `log_level` is not a known level.
     #[error("Invalid log level: {}{}. Valid log levels are: [TRACE DEBUG INFO WARN ERR ERROR]", .0, syntax::whitespace::note(.0))]
     LogLevel(String),
@@ -141,7 +141,7 @@ pub enum ConfigError {
     #[error(
         "connect.ca_provider {0:?} is not supported by this version; only \"consul\", the built-in CA, is"
     )]
-    CaProviderNotHere(String),
+    UnsupportedCaProvider(String),
     #[error("encrypt has invalid key: {0}")]
     Encrypt(model::keyring::KeyError),
     /// An invalid audit sink.
@@ -157,16 +157,16 @@ pub enum AddressError {
     Template { key: &'static str, text: String, cause: String },
     /// The template for a required address matched nothing.
     #[error("{key}: {text:?} matches no address on this host")]
-    NothingFound { key: &'static str, text: String },
+    NoTemplateMatch { key: &'static str, text: String },
     #[error("{key}: invalid ip address: {text}")]
     Invalid { key: &'static str, text: String },
     /// Multiple addresses where exactly one is expected.
     #[error("{key}: multiple addresses found: {text}")]
-    Several { key: &'static str, text: String },
+    Multiple { key: &'static str, text: String },
     #[error(
         "bind_addr cannot contain multiple addresses. Use 'addresses.{{dns,http,https}}' instead."
     )]
-    SeveralBind,
+    MultipleBind,
     /// A Unix socket where only IP addresses are allowed.
     #[error("{0} cannot be a unix socket")]
     Unix(&'static str),
@@ -178,7 +178,7 @@ pub enum AddressError {
     Recursor(String),
     /// A wildcard address (`0.0.0.0` or `::`) where a dialable one is required.
     #[error("{0} address cannot be 0.0.0.0, :: or [::]")]
-    Any(&'static str),
+    Wildcard(&'static str),
     /// An address of the wrong IP family.
     #[error("{key} must be an {family} address")]
     Family {
@@ -188,7 +188,7 @@ pub enum AddressError {
     },
     /// `bind_addr` is a wildcard address and the host has no address to advertise.
     #[error("No {0} address found")]
-    NothingToAdvertise(&'static str),
+    NoAdvertiseAddr(&'static str),
     /// Two listeners share an address.
     #[error("{name} address {address} already configured for {other}")]
     InUse {
@@ -202,7 +202,7 @@ pub enum AddressError {
 
 /// A violation of the catalog's rules for `node_meta`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum MetaProblem {
+pub enum NodeMetaError {
     /// More than 64 pairs.
     #[error("Node metadata cannot contain more than 64 key/value pairs")]
     TooMany,
@@ -212,7 +212,7 @@ pub enum MetaProblem {
 
 /// A security setting that is rejected because this version cannot enforce it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Refusal {
+pub struct RejectedSetting {
     pub key: String,
     /// The consequence of ignoring the setting.
     pub unprotected: &'static str,
@@ -220,7 +220,7 @@ pub struct Refusal {
 }
 
 /// Omits the value, which may be a secret.
-impl fmt::Display for Refusal {
+impl fmt::Display for RejectedSetting {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} ({}): {}", self.key, self.origin, self.unprotected)
     }

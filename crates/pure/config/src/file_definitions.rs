@@ -32,57 +32,58 @@ impl FileDefinitions {
     /// # Errors
     /// Fails on the first invalid definition, reporting its source location.
     pub fn read(config: &AgentConfig) -> Result<Self, ConfigError> {
-        let (typed, own) = (&config.definitions, config.node.partition.as_str());
-        let entries = each(BOOTSTRAP, &typed.config_entries, |typed| config_entry(typed, own))?;
+        let (raw, agent_partition) = (&config.definitions, config.node.partition.as_str());
+        let entries =
+            decode_all(BOOTSTRAP, &raw.config_entries, |raw| config_entry(raw, agent_partition))?;
         let mut read = Self {
-            services: each("services", &typed.services, |typed| service(typed, own))?,
-            checks: each("checks", &typed.checks, |typed| check(typed, own))?,
+            services: decode_all("services", &raw.services, |raw| service(raw, agent_partition))?,
+            checks: decode_all("checks", &raw.checks, |raw| check(raw, agent_partition))?,
             ..Self::default()
         };
-        for (entry, typed) in entries.into_iter().zip(&typed.config_entries) {
+        for (entry, raw) in entries.into_iter().zip(&raw.config_entries) {
             match entry {
                 Ok(entry) => read.config_entries.push(entry),
-                Err(capability) => read.warnings.push(Warning::NotYet {
+                Err(capability) => read.warnings.push(Warning::Unimplemented {
                     key: BOOTSTRAP.to_owned(),
                     capability,
-                    origin: typed.origin.clone(),
+                    origin: raw.origin.clone(),
                 }),
             }
         }
-        for typed in typed.services.iter().chain(&typed.config_entries) {
-            let placed = |text| Warning::StraySpace { text, origin: typed.origin.clone() };
-            read.warnings.extend(whitespace::warning(&typed.object).map(placed));
+        for raw in raw.services.iter().chain(&raw.config_entries) {
+            let to_warning = |text| Warning::StraySpace { text, origin: raw.origin.clone() };
+            read.warnings.extend(whitespace::warning(&raw.object).map(to_warning));
         }
         Ok(read)
     }
 }
 
-fn each<T>(
+fn decode_all<T>(
     section: &'static str,
-    typed: &[Definition],
-    read: impl Fn(&Value) -> Result<T, String>,
+    raw: &[Definition],
+    decode: impl Fn(&Value) -> Result<T, String>,
 ) -> Result<Vec<T>, ConfigError> {
-    let one = |(index, typed): (usize, &Definition)| {
-        read(&Value::Object(typed.object.clone())).map_err(|cause| {
-            let origin = typed.origin.clone();
+    let decode_one = |(index, raw): (usize, &Definition)| {
+        decode(&Value::Object(raw.object.clone())).map_err(|cause| {
+            let origin = raw.origin.clone();
             ConfigError::Definition { section, index, cause, origin }
         })
     };
-    typed.iter().enumerate().map(one).collect()
+    raw.iter().enumerate().map(decode_one).collect()
 }
 
-fn service(typed: &Value, own: &str) -> Result<ServiceDefinition, String> {
-    let mut service = ServiceDefinition::decode(typed).map_err(text)?;
-    require_own(partitions(&service), own)?;
+fn service(raw: &Value, agent_partition: &str) -> Result<ServiceDefinition, String> {
+    let mut service = ServiceDefinition::decode(raw).map_err(text)?;
+    require_agent_partition(partitions(&service), agent_partition)?;
     // Proxy validation compares this partition with those of the upstreams.
-    service.partition = own.into();
+    service.partition = agent_partition.into();
     service.validate().map_err(text)?;
     Ok(service)
 }
 
-fn check(typed: &Value, own: &str) -> Result<CheckDefinition, String> {
-    let mut check = CheckDefinition::decode(typed).map_err(text)?;
-    require_own(vec![&check.partition], own)?;
+fn check(raw: &Value, agent_partition: &str) -> Result<CheckDefinition, String> {
+    let mut check = CheckDefinition::decode(raw).map_err(text)?;
+    require_agent_partition(vec![&check.partition], agent_partition)?;
     if check.name.is_empty() {
         // Unlike the HTTP API, files may omit the name.
         check.name = check.id.clone();
@@ -92,16 +93,22 @@ fn check(typed: &Value, own: &str) -> Result<CheckDefinition, String> {
 }
 
 /// Decodes a config entry. The inner `Err` holds its kind if that kind is not writable.
-fn config_entry(typed: &Value, own: &str) -> Result<Result<ConfigEntry, &'static str>, String> {
-    let mut entry = match ConfigEntry::decode(typed) {
+fn config_entry(
+    raw: &Value,
+    agent_partition: &str,
+) -> Result<Result<ConfigEntry, &'static str>, String> {
+    let mut entry = match ConfigEntry::decode(raw) {
         Ok(entry) => entry,
         Err(DecodeError::Unwritable(kind)) => return Ok(Err(kind.kind())),
         Err(error) => return Err(text(error)),
     };
-    let or =
-        |given: &Str, absent: &str| if given.is_empty() { absent.into() } else { given.clone() };
-    let place = entry.tenancy();
-    let (partition, namespace) = (or(place.partition(), own), or(place.namespace(), DEFAULT));
+    let or_default =
+        |given: &Str, default: &str| if given.is_empty() { default.into() } else { given.clone() };
+    let tenancy = entry.tenancy();
+    let (partition, namespace) = (
+        or_default(tenancy.partition(), agent_partition),
+        or_default(tenancy.namespace(), DEFAULT),
+    );
     entry.set_tenancy(&Tenancy { partition, namespace });
     entry.normalise().map_err(text)?;
     Ok(Ok(entry))
@@ -114,20 +121,20 @@ fn text(error: impl ToString) -> String {
 
 /// Returns every partition referenced by a service, its checks and its sidecar.
 fn partitions(service: &ServiceDefinition) -> Vec<&Str> {
-    let mut named = vec![&service.partition];
-    named.extend(service.checks.iter().map(|check| &check.partition));
+    let mut referenced = vec![&service.partition];
+    referenced.extend(service.checks.iter().map(|check| &check.partition));
     if let Some(sidecar) = &service.connect.sidecar_service {
-        named.extend(partitions(sidecar));
+        referenced.extend(partitions(sidecar));
     }
-    named
+    referenced
 }
 
 /// Rejects any partition other than the agent's.
-fn require_own(named: Vec<&Str>, own: &str) -> Result<(), String> {
-    match named.into_iter().find(|name| !name.is_empty() && ***name != *own) {
+fn require_agent_partition(referenced: Vec<&Str>, agent_partition: &str) -> Result<(), String> {
+    match referenced.into_iter().find(|name| !name.is_empty() && ***name != *agent_partition) {
         None => Ok(()),
         Some(other) => Err(format!(
-            "partition \"{other}\" is not this agent's, which is \"{own}\"; leave it out, or define it for an agent of that partition"
+            "partition \"{other}\" is not this agent's, which is \"{agent_partition}\"; leave it out, or define it for an agent of that partition"
         )),
     }
 }
@@ -140,13 +147,13 @@ mod tests {
     fn read(text: &str) -> Result<FileDefinitions, ConfigError> {
         let file = SourceText { name: "a.hcl", text, format: Format::Hcl };
         let (settings, _) = assemble(&parse_args(&["-dev"]).unwrap(), &[file]).unwrap();
-        let machine = Environment {
+        let environment = Environment {
             hostname: "n".to_owned(),
             node_id_candidate: "11111111-2222-3333-4444-555555555555".to_owned(),
             interfaces: Vec::new(),
             is_example: false,
         };
-        FileDefinitions::read(&AgentConfig::build(settings, &machine).unwrap().0)
+        FileDefinitions::read(&AgentConfig::build(settings, &environment).unwrap().0)
     }
 
     #[test]
@@ -176,8 +183,8 @@ mod tests {
                 "config_entries.bootstrap[0]: Name is required",
             ),
         ] {
-            let refusal = read(hcl).unwrap_err().to_string();
-            assert_eq!(refusal, format!("{text} (a.hcl line 1)"), "{hcl}");
+            let error = read(hcl).unwrap_err().to_string();
+            assert_eq!(error, format!("{text} (a.hcl line 1)"), "{hcl}");
         }
     }
 

@@ -2,7 +2,7 @@
 //! package.
 
 mod error;
-mod shown;
+mod redact;
 mod usage;
 
 use std::fmt;
@@ -12,7 +12,7 @@ use syntax::flags::{CommandLine, FlagError};
 use syntax::strconv::parse_bool;
 
 pub use self::error::ArgsError;
-pub use self::shown::shown_words;
+pub use self::redact::redact_args;
 pub use self::usage::{AgentFlag, flags, usage};
 
 use crate::format::Format;
@@ -71,19 +71,19 @@ pub fn parse_args<S: AsRef<str>>(argv: &[S]) -> Result<AgentArgs, ArgsError> {
     let mut format = "";
     while let Some(word) = line.next_flag()? {
         let name = word.name;
-        let flag = Flag::find(name).ok_or_else(|| FlagError::undefined(name, names()))?;
-        let typed = line.value_of(&word, flag.is_bool())?;
+        let flag = Flag::find(name).ok_or_else(|| FlagError::undefined(name, flag_names()))?;
+        let raw = line.value_of(&word, flag.is_bool())?;
         match flag {
             Flag::Help => {
                 args.help = true;
                 return Ok(args);
             }
-            Flag::Dev => args.dev = boolean(name, typed)?,
-            Flag::ConfigFile => args.sources.push(SourceRef::File(typed.to_owned())),
-            Flag::ConfigDir => args.sources.push(SourceRef::Directory(typed.to_owned())),
-            Flag::Hcl => args.sources.push(SourceRef::Hcl(typed.to_owned())),
-            Flag::ConfigFormat => format = typed,
-            Flag::Setting(key, name) => args.set(key, name, typed)?,
+            Flag::Dev => args.dev = parse_bool_flag(name, raw)?,
+            Flag::ConfigFile => args.sources.push(SourceRef::File(raw.to_owned())),
+            Flag::ConfigDir => args.sources.push(SourceRef::Directory(raw.to_owned())),
+            Flag::Hcl => args.sources.push(SourceRef::Hcl(raw.to_owned())),
+            Flag::ConfigFormat => format = raw,
+            Flag::Setting(key, name) => args.set(key, name, raw)?,
         }
     }
     if !line.rest().is_empty() {
@@ -106,7 +106,7 @@ impl AgentArgs {
     }
 
     /// Applies one flag value. Lists and maps accumulate; other values are replaced.
-    fn set(&mut self, key: &'static Key, name: &'static str, typed: &str) -> Result<(), FlagError> {
+    fn set(&mut self, key: &'static Key, name: &'static str, raw: &str) -> Result<(), FlagError> {
         let target = keys::find(key.into).unwrap_or(key);
         if key.support == Support::Deprecated {
             let new = target.flags.first().copied().unwrap_or(target.path);
@@ -115,7 +115,7 @@ impl AgentArgs {
                 self.settings.warnings.push(warning);
             }
         }
-        let new = flag_value(target.kind, name, typed)?;
+        let new = flag_value(target.kind, name, raw)?;
         match self.settings.settings.iter_mut().find(|setting| setting.path == target.path) {
             Some(setting) => combine(&mut setting.value, new),
             None => self.settings.settings.push(Setting {
@@ -150,8 +150,8 @@ impl Flag {
             "config-format" => Self::ConfigFormat,
             "hcl" => Self::Hcl,
             _ => keys::all().find_map(|key| {
-                let own = key.flags.iter().find(|flag| **flag == name)?;
-                Some(Self::Setting(key, own))
+                let flag_name = key.flags.iter().find(|flag| **flag == name)?;
+                Some(Self::Setting(key, flag_name))
             })?,
         })
     }
@@ -165,32 +165,32 @@ impl Flag {
     }
 }
 
-fn names() -> impl Iterator<Item = &'static str> {
+fn flag_names() -> impl Iterator<Item = &'static str> {
     flags().into_iter().map(|flag| flag.name)
 }
 
-fn boolean(name: &str, typed: &str) -> Result<bool, FlagError> {
-    parse_bool(typed).ok_or_else(|| FlagError::Switch {
+fn parse_bool_flag(name: &str, raw: &str) -> Result<bool, FlagError> {
+    parse_bool(raw).ok_or_else(|| FlagError::InvalidBool {
         name: name.to_owned(),
-        value: typed.to_owned(),
-        reason: error::reason("ParseBool", typed, "invalid syntax"),
+        value: raw.to_owned(),
+        reason: error::reason("ParseBool", raw, "invalid syntax"),
     })
 }
 
-fn flag_value(kind: Kind, name: &'static str, typed: &str) -> Result<Value, FlagError> {
+fn flag_value(kind: Kind, name: &'static str, raw: &str) -> Result<Value, FlagError> {
     match kind {
-        Kind::Bool => boolean(name, typed).map(Value::Bool),
-        Kind::Int | Kind::Port => match typed.parse::<i64>() {
+        Kind::Bool => parse_bool_flag(name, raw).map(Value::Bool),
+        Kind::Int | Kind::Port => match raw.parse::<i64>() {
             Ok(number) => Ok(Value::from(number)),
-            Err(error) => Err(error::not_integer(name, typed, &error)),
+            Err(error) => Err(error::not_integer(name, raw, &error)),
         },
-        Kind::StringList => Ok(Value::from(vec![typed])),
+        Kind::StringList => Ok(Value::from(vec![raw])),
         Kind::StringMap => {
-            let (key, value) = typed.split_once(':').unwrap_or((typed, ""));
+            let (key, value) = raw.split_once(':').unwrap_or((raw, ""));
             Ok(Value::Object(Map::from_iter([(key.to_owned(), Value::from(value))])))
         }
         Kind::String | Kind::Secret | Kind::Duration | Kind::Float | Kind::Any | Kind::Blocks => {
-            Ok(Value::from(typed))
+            Ok(Value::from(raw))
         }
     }
 }

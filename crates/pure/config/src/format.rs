@@ -41,7 +41,7 @@ pub enum FileError {
 
 impl Format {
     /// Returns `forced` (`-config-format`) if set, or else the format implied by the extension.
-    pub fn of(path: &str, forced: Option<Self>) -> Option<Self> {
+    pub fn detect(path: &str, forced: Option<Self>) -> Option<Self> {
         if forced.is_some() {
             forced
         } else if has_extension(path, ".json") {
@@ -54,13 +54,14 @@ impl Format {
     }
 
     /// Returns the format of an explicitly named file. An unknown extension is an error.
-    pub fn of_file(path: &str, forced: Option<Self>) -> Result<Self, FileError> {
-        Self::of(path, forced).ok_or_else(|| FileError::UnknownExtension { path: path.to_owned() })
+    pub fn for_file(path: &str, forced: Option<Self>) -> Result<Self, FileError> {
+        Self::detect(path, forced)
+            .ok_or_else(|| FileError::UnknownExtension { path: path.to_owned() })
     }
 
     /// Returns the format of a file found in a directory. An unknown extension is only a warning.
-    pub fn of_directory_entry(path: &str, forced: Option<Self>) -> Result<Self, Warning> {
-        Self::of(path, forced).ok_or_else(|| Warning::SkippedFile { path: path.to_owned() })
+    pub fn for_directory_entry(path: &str, forced: Option<Self>) -> Result<Self, Warning> {
+        Self::detect(path, forced).ok_or_else(|| Warning::SkippedFile { path: path.to_owned() })
     }
 
     /// Parses the value of `-config-format`.
@@ -80,7 +81,7 @@ fn has_extension(path: &str, extension: &str) -> bool {
 }
 
 /// Decodes a file's contents as text. `path` is used only in the error.
-pub fn text_of(path: &str, bytes: Vec<u8>) -> Result<String, FileError> {
+pub fn decode_file(path: &str, bytes: Vec<u8>) -> Result<String, FileError> {
     text::decode(bytes).map_err(|cause| FileError::Encoding { path: path.to_owned(), cause })
 }
 
@@ -90,8 +91,8 @@ mod tests {
 
     #[test]
     fn encoding_error_reports_position() {
-        assert_eq!(text_of("a", b"gr\xc3\xbcn".to_vec()).unwrap(), "gr\u{fc}n");
-        let error = text_of("a.hcl", b"x\n\xc3\xbc\xff".to_vec()).unwrap_err().to_string();
+        assert_eq!(decode_file("a", b"gr\xc3\xbcn".to_vec()).unwrap(), "gr\u{fc}n");
+        let error = decode_file("a.hcl", b"x\n\xc3\xbc\xff".to_vec()).unwrap_err().to_string();
         assert!(
             error.starts_with("failed to parse a.hcl: At 2:2: the bytes are not UTF-8"),
             "{error}"
@@ -100,21 +101,21 @@ mod tests {
 
     #[test]
     fn extension_selects_format_unless_forced() {
-        assert_eq!(Format::of_file("/etc/a.json", None), Ok(Format::Json));
-        assert_eq!(Format::of_file("/etc/a.hcl", None), Ok(Format::Hcl));
-        assert_eq!(Format::of_file("C:/SERVICE.JSON", None), Ok(Format::Json));
-        assert!(Format::of_file("ü.hcl", None).is_ok() && Format::of_file("json", None).is_err());
-        assert_eq!(Format::of_file("/etc/a.conf", Some(Format::Json)), Ok(Format::Json));
+        assert_eq!(Format::for_file("/etc/a.json", None), Ok(Format::Json));
+        assert_eq!(Format::for_file("/etc/a.hcl", None), Ok(Format::Hcl));
+        assert_eq!(Format::for_file("C:/SERVICE.JSON", None), Ok(Format::Json));
+        assert!(Format::for_file("ü.hcl", None).is_ok() && Format::for_file("json", None).is_err());
+        assert_eq!(Format::for_file("/etc/a.conf", Some(Format::Json)), Ok(Format::Json));
     }
 
     #[test]
     fn unknown_extension_fails_for_file_but_warns_in_directory() {
         assert_eq!(
-            Format::of_file("a.txt", None).unwrap_err().to_string(),
+            Format::for_file("a.txt", None).unwrap_err().to_string(),
             "file a.txt has unknown extension; must be .hcl or .json, or config format must be set"
         );
         assert_eq!(
-            Format::of_directory_entry("d/a.txt", None).unwrap_err().to_string(),
+            Format::for_directory_entry("d/a.txt", None).unwrap_err().to_string(),
             "skipping file d/a.txt, extension must be .hcl or .json, or config format must be set"
         );
     }

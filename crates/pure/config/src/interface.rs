@@ -34,7 +34,7 @@ impl Interface {
     }
 
     /// Returns `true` if other hosts may be able to reach this address.
-    fn leads_here(&self) -> bool {
+    fn is_reachable(&self) -> bool {
         let scoped = matches!(self.ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
         self.flags.up && !self.flags.loopback && !scoped
     }
@@ -47,12 +47,14 @@ impl fmt::Display for Interface {
     }
 }
 
-/// Suggests local addresses of the same family as `wrong`, which does not belong to this host.
+/// Suggests local addresses of the same family as `requested`, which does not belong to this host.
 /// Falls back to loopback and link-local addresses if there are no others.
-pub fn addresses_instead_of(wrong: IpAddr, machine: &[Interface]) -> Vec<IpAddr> {
-    let same = || machine.iter().filter(|at| at.ip.is_ipv4() == wrong.is_ipv4());
-    let found: Vec<IpAddr> = same().filter(|at| at.leads_here()).map(|at| at.ip).collect();
-    if found.is_empty() { same().map(|at| at.ip).collect() } else { found }
+pub fn suggest_addresses(requested: IpAddr, interfaces: &[Interface]) -> Vec<IpAddr> {
+    let same_family =
+        || interfaces.iter().filter(|iface| iface.ip.is_ipv4() == requested.is_ipv4());
+    let found: Vec<IpAddr> =
+        same_family().filter(|iface| iface.is_reachable()).map(|iface| iface.ip).collect();
+    if found.is_empty() { same_family().map(|iface| iface.ip).collect() } else { found }
 }
 
 /// The advertise address selected for an agent bound to a wildcard address.
@@ -67,27 +69,31 @@ pub(crate) struct Advertised<'m> {
 ///
 /// Prefers private IPv4 or public IPv6 addresses, then any other reachable address, then loopback.
 /// Ties go to the interface with the default route, then to addresses that are not link-local.
-pub(crate) fn to_advertise(is_ipv4: bool, machine: &[Interface]) -> Option<Advertised<'_>> {
-    let known = |at: &&Interface| match is_ipv4 {
-        true => at.network().is_private(),
-        false => !at.network().is_special(),
+pub(crate) fn select_advertise_addr(
+    is_ipv4: bool,
+    interfaces: &[Interface],
+) -> Option<Advertised<'_>> {
+    let is_preferred = |iface: &&Interface| match is_ipv4 {
+        true => iface.network().is_private(),
+        false => !iface.network().is_special(),
     };
     let family: Vec<&Interface> =
-        machine.iter().filter(|at| at.ip.is_ipv4() == is_ipv4 && at.flags.up).collect();
-    let outside = || family.iter().copied().filter(|at| at.leads_here());
-    let mut found: Vec<&Interface> = outside().filter(known).collect();
+        interfaces.iter().filter(|iface| iface.ip.is_ipv4() == is_ipv4 && iface.flags.up).collect();
+    let reachable = || family.iter().copied().filter(|iface| iface.is_reachable());
+    let mut found: Vec<&Interface> = reachable().filter(is_preferred).collect();
     if found.is_empty() {
-        found = outside().collect();
+        found = reachable().collect();
     }
     if found.is_empty() {
         found = family.first().copied().into_iter().collect();
     }
-    found.sort_by_key(|at| (!at.has_default_route, !at.network().is_forwardable()));
+    found.sort_by_key(|iface| (!iface.has_default_route, !iface.network().is_forwardable()));
     let (chosen, others) = found.split_first()?;
     // Also list the default-route address: the chosen private one may be on a container-only
     // network.
-    let leads_out = outside().filter(|at| at.has_default_route && !chosen.has_default_route);
-    Some(Advertised { chosen, others: others.iter().copied().chain(leads_out).collect() })
+    let default_route_addrs =
+        reachable().filter(|iface| iface.has_default_route && !chosen.has_default_route);
+    Some(Advertised { chosen, others: others.iter().copied().chain(default_route_addrs).collect() })
 }
 
 #[cfg(test)]
@@ -121,42 +127,42 @@ pub(crate) mod tests {
 
     fn advertised(is_ipv4: bool, text: &str) -> Option<(String, usize)> {
         let machine = machine(text);
-        let found = to_advertise(is_ipv4, &machine)?;
+        let found = select_advertise_addr(is_ipv4, &machine)?;
         Some((found.chosen.ip.to_string(), found.others.len()))
     }
 
     #[test]
     fn prefers_private_address_over_default_route() {
-        let one = |ip: &str, others| Some((ip.to_owned(), others));
+        let expected = |ip: &str, others| Some((ip.to_owned(), others));
         let lo = "lo 127.0.0.1/8\nlo ::1\n";
         let v4 = |text: &str| advertised(true, &format!("{lo}{text}"));
         // The public address is still listed, because the private one may be container-only.
-        assert_eq!(v4("eth0 203.0.114.5/24 default\neth1 10.9.0.1/24"), one("10.9.0.1", 1));
-        assert_eq!(v4("eth1 10.9.0.1/24"), one("10.9.0.1", 0));
-        assert_eq!(v4("docker0 172.17.0.1/16\neth0 10.0.0.5/8 default"), one("10.0.0.5", 1));
-        assert_eq!(v4("a 169.254.1.1/16\nb 192.168.1.1/24"), one("192.168.1.1", 1));
-        assert_eq!(v4("eth0 10.0.0.5/8 default down\neth1 10.9.0.1/24"), one("10.9.0.1", 0));
+        assert_eq!(v4("eth0 203.0.114.5/24 default\neth1 10.9.0.1/24"), expected("10.9.0.1", 1));
+        assert_eq!(v4("eth1 10.9.0.1/24"), expected("10.9.0.1", 0));
+        assert_eq!(v4("docker0 172.17.0.1/16\neth0 10.0.0.5/8 default"), expected("10.0.0.5", 1));
+        assert_eq!(v4("a 169.254.1.1/16\nb 192.168.1.1/24"), expected("192.168.1.1", 1));
+        assert_eq!(v4("eth0 10.0.0.5/8 default down\neth1 10.9.0.1/24"), expected("10.9.0.1", 0));
         // Without a private address, fall back to a public one, then to loopback.
-        assert_eq!(v4("eth0 203.0.114.5/24 default"), one("203.0.114.5", 0));
-        assert_eq!(v4(""), one("127.0.0.1", 0));
+        assert_eq!(v4("eth0 203.0.114.5/24 default"), expected("203.0.114.5", 0));
+        assert_eq!(v4(""), expected("127.0.0.1", 0));
         assert_eq!(advertised(true, "eth0 2a00::1/64"), None);
         let v6 = |text: &str| advertised(false, &format!("{lo}{text}"));
-        assert_eq!(v6("eth0 fe80::1/64 default\neth0 2a00::1/64 default"), one("2a00::1", 0));
-        assert_eq!(v6("eth0 fe80::1/64 default\neth0 fd00::1/64 default"), one("fd00::1", 0));
+        assert_eq!(v6("eth0 fe80::1/64 default\neth0 2a00::1/64 default"), expected("2a00::1", 0));
+        assert_eq!(v6("eth0 fe80::1/64 default\neth0 fd00::1/64 default"), expected("fd00::1", 0));
     }
 
     #[test]
     fn suggests_local_addresses_for_unknown_address() {
-        let instead = |wrong: &str, text: &str| {
-            addresses_instead_of(wrong.parse().unwrap(), &machine(text))
+        let suggest = |requested: &str, text: &str| {
+            suggest_addresses(requested.parse().unwrap(), &machine(text))
                 .iter()
                 .map(ToString::to_string)
                 .collect::<Vec<_>>()
         };
         let text = "lo 127.0.0.1/8\neth0 10.9.0.1/24\neth1 10.8.0.1/24 down\neth0 fe80::1/64";
-        assert_eq!(instead("10.9.0.11", text), ["10.9.0.1"]);
-        assert_eq!(instead("10.9.0.11", "lo 127.0.0.1/8"), ["127.0.0.1"]);
-        assert_eq!(instead("2a00::1", text), ["fe80::1"]);
-        assert_eq!(instead("2a00::1", ""), [""; 0]);
+        assert_eq!(suggest("10.9.0.11", text), ["10.9.0.1"]);
+        assert_eq!(suggest("10.9.0.11", "lo 127.0.0.1/8"), ["127.0.0.1"]);
+        assert_eq!(suggest("2a00::1", text), ["fe80::1"]);
+        assert_eq!(suggest("2a00::1", ""), [""; 0]);
     }
 }

@@ -60,14 +60,14 @@ pub enum Kind {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Support {
     /// Fully supported.
-    Now,
+    Supported,
     /// Validated and accepted without a warning, but has nothing to act on. Holds the reason.
-    Idle(&'static str),
+    NoOp(&'static str),
     /// Accepted with a warning. Holds the name of the missing feature.
-    Later(&'static str),
+    Unimplemented(&'static str),
     /// Rejected if enabled, because it is an unimplemented security setting or is invalid in its
     /// section. Holds the consequence of ignoring it, or its correct location.
-    Refused(&'static str),
+    Rejected(&'static str),
     /// Accepted with Consul's Enterprise-only warning. Holds the name used in the warning.
     Enterprise(&'static str),
     /// A deprecated alias of the key in `into`; accepted with a warning.
@@ -127,18 +127,18 @@ impl Key {
         self
     }
 
-    pub(crate) const fn idle(mut self, why: &'static str) -> Self {
-        self.support = Support::Idle(why);
+    pub(crate) const fn no_op(mut self, reason: &'static str) -> Self {
+        self.support = Support::NoOp(reason);
         self
     }
 
-    pub(crate) const fn later(mut self, capability: &'static str) -> Self {
-        self.support = Support::Later(capability);
+    pub(crate) const fn unimplemented(mut self, capability: &'static str) -> Self {
+        self.support = Support::Unimplemented(capability);
         self
     }
 
-    pub(crate) const fn refused(mut self, unprotected: &'static str) -> Self {
-        self.support = Support::Refused(unprotected);
+    pub(crate) const fn rejected(mut self, unprotected: &'static str) -> Self {
+        self.support = Support::Rejected(unprotected);
         self
     }
 
@@ -147,9 +147,9 @@ impl Key {
         self
     }
 
-    pub(crate) const fn deprecated(mut self, by: &'static str) -> Self {
+    pub(crate) const fn deprecated(mut self, replacement: &'static str) -> Self {
         self.support = Support::Deprecated;
-        self.into = by;
+        self.into = replacement;
         self
     }
 
@@ -158,7 +158,7 @@ impl Key {
         self
     }
 
-    pub(crate) const fn joins(mut self, list: &'static str) -> Self {
+    pub(crate) const fn appends_to(mut self, list: &'static str) -> Self {
         self.into = list;
         self
     }
@@ -173,7 +173,7 @@ pub(crate) const fn key(path: &'static str, kind: Kind, doc: &'static str) -> Ke
         default: "",
         dev: "",
         reloadable: false,
-        support: Support::Now,
+        support: Support::Supported,
         flags: &[],
         templated: false,
         into: "",

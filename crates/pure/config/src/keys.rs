@@ -72,14 +72,14 @@ pub(crate) enum Child {
 pub(crate) fn child(parent: &str, name: &str) -> Child {
     let mut wildcard = None;
     for key in all() {
-        let Some(rest) = below(parent, key.path) else { continue };
-        let (first, deeper) =
+        let Some(rest) = relative_path(parent, key.path) else { continue };
+        let (first, is_section) =
             rest.split_once('.').map_or((rest, false), |(first, _)| (first, true));
         if first == "*" {
             wildcard = Some(key);
         } else if first.eq_ignore_ascii_case(name) {
             let path_length = key.path.len() - rest.len() + first.len();
-            return match (deeper, key.path.get(..path_length)) {
+            return match (is_section, key.path.get(..path_length)) {
                 (true, Some(section)) => Child::Section(section),
                 _ => Child::Leaf(key),
             };
@@ -91,13 +91,13 @@ pub(crate) fn child(parent: &str, name: &str) -> Child {
 /// Returns the valid names in the section `parent`, for "did you mean" suggestions.
 pub(crate) fn names_in(parent: &str) -> impl Iterator<Item = &'static str> {
     all()
-        .filter_map(move |key| below(parent, key.path))
+        .filter_map(move |key| relative_path(parent, key.path))
         .map(|rest| rest.split('.').next().unwrap_or(rest))
         .filter(|name| *name != "*")
 }
 
 /// Returns `path` relative to the section `parent`.
-fn below<'a>(parent: &str, path: &'a str) -> Option<&'a str> {
+fn relative_path<'a>(parent: &str, path: &'a str) -> Option<&'a str> {
     if parent.is_empty() {
         return Some(path);
     }

@@ -54,21 +54,21 @@ mod reload;
 mod reference;
 
 pub use agent_config::{
-    AgentConfig, AuditSink, CheckRules, ClusterAddresses, ConnectConfig, Definition, Definitions,
-    DnsConfig, GossipKeys, IntentionPolicy, LeaveRules, Limits, ListenAddr, Listeners, LogConfig,
-    LogFile, LogLevel, MetricFilter, MetricsProxy, NodeConfig, NodeId, OwnToken, OwnTokens,
-    Performance, Ports, RecursorStrategy, Soa, TelemetryConfig, TlsAuthority, TlsConfig, TlsFile,
-    TlsIdentity, TlsSection, TlsVersion, UiConfig,
+    AgentConfig, AgentTokenConfig, AgentTokenKind, AuditSink, CheckSettings, ClusterAddresses,
+    ConnectConfig, Definition, Definitions, DnsConfig, GossipKeys, IntentionPolicy, LeaveConfig,
+    Limits, ListenAddr, Listeners, LogConfig, LogFile, LogLevel, MetricFilter, MetricsProxy,
+    NodeConfig, NodeId, Performance, Ports, RecursorStrategy, Soa, TelemetryConfig, TlsAuthority,
+    TlsConfig, TlsFile, TlsIdentity, TlsSection, TlsVersion, UiConfig,
 };
 pub use agent_config::{RequestLimitMode, RequestLimits};
 pub use environment::Environment;
-pub use error::{AddressError, ConfigError, MetaProblem, Refusal, TlsSettingError};
+pub use error::{AddressError, ConfigError, NodeMetaError, RejectedSetting, TlsSettingError};
 pub use file_definitions::FileDefinitions;
 pub use flags::{
-    AgentArgs, AgentFlag, ArgsError, SourceRef, flags, parse_args, shown_words, usage,
+    AgentArgs, AgentFlag, ArgsError, SourceRef, flags, parse_args, redact_args, usage,
 };
-pub use format::{FileError, Format, text_of};
-pub use interface::{Interface, InterfaceFlags, addresses_instead_of};
+pub use format::{FileError, Format, decode_file};
+pub use interface::{Interface, InterfaceFlags, suggest_addresses};
 pub use key::{Key, Kind, Support};
 pub use keys::{SECTIONS, Section, all, find};
 pub use merge::{SourceText, assemble};

@@ -31,26 +31,26 @@ pub fn assemble(
 ) -> Result<(Settings, Vec<Warning>), SourceError> {
     let mut settings = Settings::new(args.dev);
     let mut warnings = Vec::new();
-    let mut lay = |mut source: Source| {
+    let mut apply = |mut source: Source| {
         warnings.append(&mut source.warnings);
         settings.overlay(source);
     };
-    let (lists, values) = by_shape(args.settings.clone());
-    lay(Source::defaults(args.dev));
-    lay(lists);
+    let (lists, values) = split_list_flags(args.settings.clone());
+    apply(Source::defaults(args.dev));
+    apply(lists);
     for file in files {
-        lay(Source::parse(file.name, file.text, file.format)?);
+        apply(Source::parse(file.name, file.text, file.format)?);
     }
-    lay(values);
+    apply(values);
     for (number, fragment) in args.fragments().enumerate() {
-        lay(Source::parse(&format!("flags-{number}.hcl"), fragment, Format::Hcl)?);
+        apply(Source::parse(&format!("flags-{number}.hcl"), fragment, Format::Hcl)?);
     }
     Ok((settings, warnings))
 }
 
 /// Splits top-level list flags from the rest. As in Consul, lists inside a section belong to the
 /// rest.
-fn by_shape(flags: Source) -> (Source, Source) {
+fn split_list_flags(flags: Source) -> (Source, Source) {
     let (lists, values) = flags
         .settings
         .into_iter()

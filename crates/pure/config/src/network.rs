@@ -36,7 +36,7 @@ const SPECIAL: &[Network] = &[
 ];
 
 /// The subset of [`SPECIAL`] that routers do not forward.
-const LOCAL: &[Network] = &[
+const NON_FORWARDABLE: &[Network] = &[
     v4([0, 0, 0, 0], 8),
     v4([127, 0, 0, 0], 8),
     v4([169, 254, 0, 0], 16),
@@ -72,7 +72,7 @@ const fn v6([a, b, c, d, e, f, g, h]: [u16; 8], prefix: u8) -> Network {
 }
 
 /// Returns the ranges reserved by an RFC, or `None` if the RFC is not supported.
-pub(crate) fn of_rfc(number: &str) -> Option<&'static [Network]> {
+pub(crate) fn rfc_ranges(number: &str) -> Option<&'static [Network]> {
     const SHARED: &[Network] = &[v4([100, 64, 0, 0], 10)];
     const LINK_LOCAL: &[Network] = &[v4([169, 254, 0, 0], 16)];
     const UNIQUE_LOCAL: &[Network] = &[v6([0xfc00, 0, 0, 0, 0, 0, 0, 0], 7)];
@@ -108,7 +108,7 @@ impl Network {
 
     /// Returns `true` if routers may forward packets to this address.
     pub(crate) fn is_forwardable(self) -> bool {
-        !LOCAL.iter().any(|local| local.contains(self.host()))
+        !NON_FORWARDABLE.iter().any(|local| local.contains(self.host()))
     }
 
     /// Returns `true` if the address is in the special-purpose registry, which includes private
@@ -128,22 +128,22 @@ impl Network {
 
     /// Returns the network's first address as an integer.
     pub(crate) fn first(self) -> u128 {
-        bits(self.ip) & !self.hosts()
+        bits(self.ip) & !self.host_mask()
     }
 
     /// Returns the network's last address as an integer.
     pub(crate) fn last(self) -> u128 {
-        self.first() | self.hosts()
+        self.first() | self.host_mask()
     }
 
     /// Returns the host mask, which is also the highest host number.
-    pub(crate) fn hosts(self) -> u128 {
-        let free = u32::from(width(self.ip).saturating_sub(self.prefix));
-        1_u128.checked_shl(free).map_or(u128::MAX, |size| size - 1)
+    pub(crate) fn host_mask(self) -> u128 {
+        let host_bits = u32::from(width(self.ip).saturating_sub(self.prefix));
+        1_u128.checked_shl(host_bits).map_or(u128::MAX, |size| size - 1)
     }
 
     /// Replaces the address, truncating it to the width of the IP family.
-    pub(crate) fn with(self, address: u128) -> Self {
+    pub(crate) fn with_address(self, address: u128) -> Self {
         let ip = match self.ip {
             IpAddr::V4(_) => IpAddr::V4(Ipv4Addr::from_bits(address as u32)),
             IpAddr::V6(_) => IpAddr::V6(Ipv6Addr::from_bits(address)),

@@ -12,38 +12,42 @@ use crate::settings::Settings;
 /// Reads a non-negative duration; zero if unset.
 pub(crate) fn duration(settings: &Settings, key: &'static str) -> Result<Duration, ConfigError> {
     let Some(setting) = settings.get(key) else { return Ok(Duration::ZERO) };
-    duration_text(key, setting.value.as_str().unwrap_or_default(), &setting.origin)
+    parse_duration(key, setting.value.as_str().unwrap_or_default(), &setting.origin)
 }
 
-/// Reads a duration of at least `minimum`. `shown` is the minimum as printed in the error.
+/// Reads a duration of at least `minimum`. `minimum_text` is the minimum as printed in the error.
 pub(crate) fn duration_at_least(
     settings: &Settings,
     key: &'static str,
     minimum: Duration,
-    shown: &'static str,
+    minimum_text: &'static str,
 ) -> Result<Duration, ConfigError> {
-    let span = duration(settings, key)?;
-    if span < minimum {
+    let parsed = duration(settings, key)?;
+    if parsed < minimum {
         let text = settings.text(key).unwrap_or_default().to_owned();
-        return Err(ConfigError::DurationTooShort { key: key.to_owned(), text, minimum: shown });
+        return Err(ConfigError::DurationTooShort {
+            key: key.to_owned(),
+            text,
+            minimum: minimum_text,
+        });
     }
-    Ok(span)
+    Ok(parsed)
 }
 
 /// Parses `text` as a non-negative duration for `key`.
-pub(crate) fn duration_text(
+pub(crate) fn parse_duration(
     key: &str,
     text: &str,
     origin: &Origin,
 ) -> Result<Duration, ConfigError> {
-    let span: GoDuration =
+    let parsed: GoDuration =
         text.parse().map_err(|cause: syntax::duration::DurationError| ConfigError::Duration {
             key: key.to_owned(),
             text: text.to_owned(),
             cause: cause.to_string(),
             origin: origin.clone(),
         })?;
-    span.to_std().ok_or_else(|| ConfigError::DurationTooShort {
+    parsed.to_std().ok_or_else(|| ConfigError::DurationTooShort {
         key: key.to_owned(),
         text: text.to_owned(),
         minimum: "0s",
@@ -73,17 +77,17 @@ pub(crate) fn port(settings: &Settings, key: &'static str) -> Result<Option<u16>
 }
 
 /// Reads a boolean; `false` if unset.
-pub(crate) fn switch(settings: &Settings, key: &str) -> bool {
+pub(crate) fn is_enabled(settings: &Settings, key: &str) -> bool {
     settings.bool(key).unwrap_or(false)
 }
 
 /// Validates every duration and port, including those of keys without effect, as Consul does.
-pub(crate) fn check_forms(settings: &Settings) -> Result<(), ConfigError> {
+pub(crate) fn check_durations_and_ports(settings: &Settings) -> Result<(), ConfigError> {
     for setting in settings.iter() {
         match setting.key.kind {
             Kind::Duration => {
                 if let Some(text) = setting.value.as_str() {
-                    duration_text(&setting.path, text, &setting.origin)?;
+                    parse_duration(&setting.path, text, &setting.origin)?;
                 }
             }
             Kind::Port => {
@@ -100,8 +104,9 @@ pub(crate) fn check_name(field: &'static str, value: &str) -> Result<(), ConfigE
     if value.is_empty() {
         return Err(ConfigError::Empty(field));
     }
-    let fits = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || matches!(c, '-' | '_');
-    if value.chars().all(fits) {
+    let is_valid_char =
+        |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || matches!(c, '-' | '_');
+    if value.chars().all(is_valid_char) {
         Ok(())
     } else {
         Err(ConfigError::Name { field, value: value.to_owned() })
@@ -110,9 +115,9 @@ pub(crate) fn check_name(field: &'static str, value: &str) -> Result<(), ConfigE
 
 /// Checks that a value is a lowercase DNS label.
 pub(crate) fn check_label(field: &'static str, value: &str) -> Result<(), ConfigError> {
-    let fits = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
-    let dashed = value.starts_with('-') || value.ends_with('-');
-    if (1..=63).contains(&value.len()) && value.chars().all(fits) && !dashed {
+    let is_valid_char = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
+    let has_edge_dash = value.starts_with('-') || value.ends_with('-');
+    if (1..=63).contains(&value.len()) && value.chars().all(is_valid_char) && !has_edge_dash {
         Ok(())
     } else {
         Err(ConfigError::Label { field, value: value.to_owned() })

@@ -92,10 +92,10 @@ fn kind(kind: Kind) -> &'static str {
 
 fn support(support: Support) -> String {
     match support {
-        Support::Now => "yes".to_owned(),
-        Support::Idle(why) => format!("no-op: {why}"),
-        Support::Later(capability) => format!("not yet: {capability}"),
-        Support::Refused(unprotected) => format!("refused: {unprotected}"),
+        Support::Supported => "yes".to_owned(),
+        Support::NoOp(why) => format!("no-op: {why}"),
+        Support::Unimplemented(capability) => format!("not yet: {capability}"),
+        Support::Rejected(unprotected) => format!("refused: {unprotected}"),
         Support::Enterprise(_) => "Enterprise".to_owned(),
         Support::Deprecated => "deprecated".to_owned(),
         Support::Ignored => "no effect".to_owned(),

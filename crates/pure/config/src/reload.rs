@@ -20,7 +20,7 @@ pub fn needs_restart(old: &AgentConfig, new: &AgentConfig) -> Vec<NeedsRestart> 
         paths.into_iter().filter(|(path, _)| old.settings.get(path) != new.settings.get(path));
     changed
         .filter_map(|(_, row)| crate::keys::find(row))
-        .filter(|key| key.support == Support::Now && !key.reloadable)
+        .filter(|key| key.support == Support::Supported && !key.reloadable)
         .map(NeedsRestart)
         .collect()
 }

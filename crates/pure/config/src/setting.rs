@@ -39,7 +39,7 @@ pub enum Origin {
 
 impl Origin {
     /// Returns `true` if the value was set explicitly rather than defaulted.
-    pub(crate) fn is_typed(&self) -> bool {
+    pub(crate) fn is_explicit(&self) -> bool {
         match self {
             Self::Default | Self::DevDefault => false,
             Self::Flag(_) | Self::Text { .. } => true,

@@ -66,7 +66,7 @@ impl Settings {
     ///
     /// Durations are formatted as in Go, potential secrets become `hidden`, and unset keys yield
     /// their type's zero value.
-    pub fn shown(&self, path: &str) -> Value {
+    pub fn display_value(&self, path: &str) -> Value {
         let Some(key) = keys::find(path) else { return Value::Null };
         if key.is_secret() {
             return "hidden".into();
@@ -74,9 +74,9 @@ impl Settings {
         let value = self.get(path).map(|setting| setting.value.clone());
         match (key.kind, value) {
             (Kind::Duration, value) => {
-                let typed = value.as_ref().and_then(Value::as_str).unwrap_or_default();
-                let span = typed.parse().unwrap_or(GoDuration::from_secs(0));
-                span.to_string().into()
+                let raw = value.as_ref().and_then(Value::as_str).unwrap_or_default();
+                let duration = raw.parse().unwrap_or(GoDuration::from_secs(0));
+                duration.to_string().into()
             }
             (_, Some(value)) => value,
             (Kind::Bool, None) => false.into(),
@@ -93,8 +93,8 @@ impl Settings {
     }
 
     /// Returns `true` if the key was set explicitly rather than defaulted.
-    pub(crate) fn is_typed(&self, path: &str) -> bool {
-        self.get(path).is_some_and(|setting| setting.origin.is_typed())
+    pub(crate) fn is_explicit(&self, path: &str) -> bool {
+        self.get(path).is_some_and(|setting| setting.origin.is_explicit())
     }
 
     pub(crate) fn bool(&self, path: &str) -> Option<bool> {
@@ -115,7 +115,7 @@ impl Settings {
         self.text(path).unwrap_or_default()
     }
 
-    pub(crate) fn texts(&self, path: &str) -> Vec<&str> {
+    pub(crate) fn strings(&self, path: &str) -> Vec<&str> {
         let list = self.get(path).and_then(|setting| setting.value.as_array());
         list.into_iter().flatten().filter_map(Value::as_str).collect()
     }
@@ -127,12 +127,14 @@ impl Settings {
     }
 
     /// Returns the objects of a block list, each with the origin of the key that defined it.
-    pub(crate) fn placed_blocks(&self, path: &str) -> Vec<(Map<String, Value>, Origin)> {
+    pub(crate) fn blocks_with_origin(&self, path: &str) -> Vec<(Map<String, Value>, Origin)> {
         let list = self.get(path).and_then(|setting| setting.value.as_array());
         let origins = self.block_origins.get(path).into_iter().flatten().cloned();
         let origins = origins.chain(std::iter::repeat(Origin::Default));
-        let placed = list.into_iter().flatten().zip(origins);
-        placed.filter_map(|(block, origin)| Some((block.as_object()?.clone(), origin))).collect()
+        let with_origin = list.into_iter().flatten().zip(origins);
+        with_origin
+            .filter_map(|(block, origin)| Some((block.as_object()?.clone(), origin)))
+            .collect()
     }
 }
 

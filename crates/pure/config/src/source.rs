@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value};
 use syntax::{
-    hcl::{self, HclError, HclErrorKind, Places, Position, as_object},
+    hcl::{self, HclError, HclErrorKind, KeyPositions, Position, as_object},
     spelling,
 };
 
@@ -45,15 +45,15 @@ impl Source {
         if text.is_empty() {
             return Ok(Self::default());
         }
-        let failed = |problem| SourceError { source_name: name.to_owned(), problem };
-        let (root, places) =
-            parse_root(text, format).map_err(|error| failed(SourceProblem::Syntax(error)))?;
+        let to_error = |problem| SourceError { source_name: name.to_owned(), problem };
+        let (root, positions) =
+            parse_root(text, format).map_err(|error| to_error(SourceProblem::Syntax(error)))?;
         let mut reader = Reader { name: name.into(), settings: Vec::new(), problems: Vec::new() };
-        reader.section("", &root, &places);
+        reader.section("", &root, &positions);
         if reader.problems.is_empty() {
-            Ok(forward::to_new_names(reader.settings))
+            Ok(forward::canonicalize(reader.settings))
         } else {
-            Err(failed(SourceProblem::Keys(reader.problems)))
+            Err(to_error(SourceProblem::Keys(reader.problems)))
         }
     }
 
@@ -74,22 +74,22 @@ impl Source {
     }
 }
 
-fn parse_root(text: &str, format: Format) -> Result<(Map<String, Value>, Places), HclError> {
-    let (value, places) = match format {
-        Format::Hcl if !text.trim_start().starts_with('{') => hcl::parse_placed(text)?,
+fn parse_root(text: &str, format: Format) -> Result<(Map<String, Value>, KeyPositions), HclError> {
+    let (value, positions) = match format {
+        Format::Hcl if !text.trim_start().starts_with('{') => hcl::parse_with_positions(text)?,
         Format::Hcl => {
             // Reparse as HCL, where a single object is accepted in place of a list.
-            let (joined, places) = hcl::parse_repeated_json(text)?;
-            (hcl::parse(&joined.to_string())?, places)
+            let (joined, positions) = hcl::parse_repeated_json(text)?;
+            (hcl::parse(&joined.to_string())?, positions)
         }
         Format::Json => hcl::parse_repeated_json(text)?,
     };
     match value {
-        Value::Object(root) => Ok((root, places)),
+        Value::Object(root) => Ok((root, positions)),
         other => Err(HclError {
             line: 1,
             column: 1,
-            message: format!("the file must hold an object, not {}", value::name(&other)),
+            message: format!("the file must hold an object, not {}", value::describe_type(&other)),
             kind: HclErrorKind::Other,
         }),
     }
@@ -104,9 +104,9 @@ struct Reader {
 
 impl Reader {
     /// Reads the members of `section`, a key table path (empty for the top level).
-    fn section(&mut self, section: &str, members: &Map<String, Value>, places: &Places) {
+    fn section(&mut self, section: &str, members: &Map<String, Value>, positions: &KeyPositions) {
         for (name, value) in members {
-            let position = places.position(name);
+            let position = positions.position(name);
             match keys::child(section, name) {
                 Child::Leaf(key) if !value.is_null() => {
                     let path = if key.path.ends_with('*') {
@@ -118,25 +118,25 @@ impl Reader {
                     let unwrap = key.kind == Kind::Blocks && key.is_top_level();
                     match value::decode(key.kind, value, unwrap) {
                         Ok(value) => {
-                            let inside = places.inside(name);
+                            let nested = positions.child(name);
                             self.problems
-                                .extend(definition_keys::unknown(key, name, &value, inside));
+                                .extend(definition_keys::unknown(key, name, &value, nested));
                             let origin = Origin::Text { name: Arc::clone(&self.name), position };
                             self.settings.push(Setting { key, path, value, origin });
                         }
-                        Err(wrong) => self.problems.push(KeyProblem::WrongForm {
+                        Err(mismatch) => self.problems.push(KeyProblem::WrongType {
                             path,
-                            expected: wrong.expected,
-                            found: wrong.found,
+                            expected: mismatch.expected,
+                            found: mismatch.found,
                             position,
                         }),
                     }
                 }
                 Child::Leaf(_) => {}
                 Child::Section(path) => {
-                    self.subsection(path, value, position, places.inside(name));
+                    self.subsection(path, value, position, positions.child(name));
                 }
-                Child::Unknown => self.unknown(section, name, position),
+                Child::Unknown => self.report_unknown(section, name, position),
             }
         }
     }
@@ -146,27 +146,28 @@ impl Reader {
         path: &'static str,
         value: &Value,
         position: Option<Position>,
-        inside: &Places,
+        nested: &KeyPositions,
     ) {
         if value.is_null() || value.as_array().is_some_and(Vec::is_empty) {
             return;
         }
         match as_object(value) {
-            Some(members) => self.section(path, &members, inside),
-            None => self.problems.push(KeyProblem::WrongForm {
+            Some(members) => self.section(path, &members, nested),
+            None => self.problems.push(KeyProblem::WrongType {
                 path: path.to_owned(),
                 expected: "an object",
-                found: value::name(value),
+                found: value::describe_type(value),
                 position,
             }),
         }
     }
 
-    fn unknown(&mut self, section: &str, name: &str, position: Option<Position>) {
+    fn report_unknown(&mut self, section: &str, name: &str, position: Option<Position>) {
         self.problems.push(KeyProblem::Unknown {
             path: join(section, name),
             position,
-            meant: spelling::closest(name, keys::names_in(section)).map(|name| join(section, name)),
+            suggestion: spelling::closest(name, keys::names_in(section))
+                .map(|name| join(section, name)),
         });
     }
 }

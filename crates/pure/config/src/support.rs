@@ -4,7 +4,7 @@
 use serde_json::Value;
 use syntax::duration::GoDuration;
 
-use crate::error::{ConfigError, Refusal};
+use crate::error::{ConfigError, RejectedSetting};
 use crate::key::{Key, Kind, Support};
 use crate::setting::Setting;
 use crate::settings::Settings;
@@ -15,51 +15,55 @@ use crate::warning::Warning;
 /// unenforceable security settings.
 pub(crate) fn check(settings: &Settings) -> Result<Vec<Warning>, ConfigError> {
     let mut warnings = Vec::new();
-    let mut refusals = Vec::new();
-    for setting in settings.iter().filter(|setting| setting.origin.is_typed()) {
+    let mut rejected = Vec::new();
+    for setting in settings.iter().filter(|setting| setting.origin.is_explicit()) {
         match setting.key.support {
-            Support::Later(capability) if differs(setting) => warnings.push(Warning::NotYet {
-                key: setting.path.clone(),
-                capability,
-                origin: setting.origin.clone(),
-            }),
-            Support::Enterprise(key) if asks(&setting.value) => {
+            Support::Unimplemented(capability) if differs_from_default(setting) => {
+                warnings.push(Warning::Unimplemented {
+                    key: setting.path.clone(),
+                    capability,
+                    origin: setting.origin.clone(),
+                })
+            }
+            Support::Enterprise(key) if is_set(&setting.value) => {
                 let warning = Warning::Enterprise { key };
                 if !warnings.contains(&warning) {
                     warnings.push(warning);
                 }
             }
-            Support::Refused(unprotected) if asks(&setting.value) => refusals.push(Refusal {
-                key: setting.path.clone(),
-                unprotected,
-                origin: setting.origin.clone(),
-            }),
-            Support::Now
-            | Support::Idle(_)
-            | Support::Later(_)
+            Support::Rejected(unprotected) if is_set(&setting.value) => {
+                rejected.push(RejectedSetting {
+                    key: setting.path.clone(),
+                    unprotected,
+                    origin: setting.origin.clone(),
+                })
+            }
+            Support::Supported
+            | Support::NoOp(_)
+            | Support::Unimplemented(_)
             | Support::Enterprise(_)
-            | Support::Refused(_)
+            | Support::Rejected(_)
             | Support::Deprecated
             | Support::Ignored => {}
         }
     }
-    if refusals.is_empty() { Ok(warnings) } else { Err(ConfigError::Refused(refusals)) }
+    if rejected.is_empty() { Ok(warnings) } else { Err(ConfigError::Rejected(rejected)) }
 }
 
 /// Returns `true` if the value differs from the default behavior.
-fn differs(setting: &Setting) -> bool {
-    match default_of(setting.key) {
+fn differs_from_default(setting: &Setting) -> bool {
+    match default_value(setting.key) {
         Some(default) if setting.key.kind == Kind::Duration => {
-            duration_of(&setting.value) != duration_of(&default)
+            as_duration(&setting.value) != as_duration(&default)
         }
         Some(default) => setting.value != default,
-        None => asks(&setting.value),
+        None => is_set(&setting.value),
     }
 }
 
 /// Returns `true` if the value enables something: `true`, any number, or a non-empty string, list
 /// or object.
-fn asks(value: &Value) -> bool {
+fn is_set(value: &Value) -> bool {
     match value {
         Value::Null => false,
         Value::Bool(on) => *on,
@@ -70,10 +74,10 @@ fn asks(value: &Value) -> bool {
     }
 }
 
-fn default_of(key: &Key) -> Option<Value> {
+fn default_value(key: &Key) -> Option<Value> {
     if key.default.is_empty() { None } else { value::from_text(key.kind, key.default).ok() }
 }
 
-fn duration_of(value: &Value) -> Option<GoDuration> {
+fn as_duration(value: &Value) -> Option<GoDuration> {
     value.as_str()?.parse().ok()
 }

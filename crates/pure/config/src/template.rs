@@ -17,7 +17,7 @@ use self::functions::{Value, call};
 use self::token::{Action, Token};
 
 /// Maximum nesting depth of parentheses, which prevents stack overflow.
-const DEEPEST: usize = 16;
+const MAX_DEPTH: usize = 16;
 
 /// A template parse or evaluation error.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -41,34 +41,37 @@ pub(crate) fn resolve(
     environment: &Environment,
     warnings: &mut Vec<Warning>,
 ) -> Result<Settings, AddressError> {
-    let machine = &environment.interfaces;
+    let interfaces = &environment.interfaces;
     let mut resolved = settings.clone();
     for setting in settings.iter().filter(|setting| setting.key.templated) {
         let key = setting.key.path;
-        let mut find = |text: &str| {
-            let found = expand(text, machine).map_err(|cause| AddressError::Template {
+        let mut resolve_one = |text: &str| {
+            let found = expand(text, interfaces).map_err(|cause| AddressError::Template {
                 key,
                 text: text.to_owned(),
                 cause: cause.to_string(),
             })?;
             if found.trim().is_empty() && !text.trim().is_empty() {
                 if environment.is_example {
-                    return Ok(machine.first().map(|at| at.ip.to_string()).unwrap_or_default());
+                    return Ok(interfaces
+                        .first()
+                        .map(|iface| iface.ip.to_string())
+                        .unwrap_or_default());
                 }
                 let text = text.to_owned();
                 if key == "bind_addr" {
-                    return Err(AddressError::NothingFound { key, text });
+                    return Err(AddressError::NoTemplateMatch { key, text });
                 }
-                warnings.push(Warning::NothingFound { key, text });
+                warnings.push(Warning::NoTemplateMatch { key, text });
             }
             Ok(found)
         };
         let value = match setting.key.kind {
             Kind::StringList => {
-                let texts = settings.texts(key);
-                texts.into_iter().map(find).collect::<Result<Vec<String>, _>>()?.into()
+                let texts = settings.strings(key);
+                texts.into_iter().map(resolve_one).collect::<Result<Vec<String>, _>>()?.into()
             }
-            _ => find(settings.text_or_empty(key))?.into(),
+            _ => resolve_one(settings.text_or_empty(key))?.into(),
         };
         resolved.replace(key, value);
     }
@@ -76,13 +79,13 @@ pub(crate) fn resolve(
 }
 
 /// Replaces each `{{ … }}` action with its result.
-fn expand(text: &str, machine: &[Interface]) -> Result<String, TemplateError> {
+fn expand(text: &str, interfaces: &[Interface]) -> Result<String, TemplateError> {
     let mut expanded = String::new();
     let mut rest = text;
     while let Some((before, action)) = rest.split_once("{{") {
-        let Action { tokens, behind, trims_before } = token::action(action)?;
+        let Action { tokens, remaining, trims_before } = token::action(action)?;
         expanded.push_str(if trims_before { before.trim_end() } else { before });
-        let mut pipeline = Pipeline { tokens: tokens.into_iter().peekable(), machine };
+        let mut pipeline = Pipeline { tokens: tokens.into_iter().peekable(), machine: interfaces };
         match pipeline.value(0)? {
             _ if pipeline.tokens.peek().is_some() => {
                 return Err(TemplateError::new("unmatched \")\""));
@@ -96,7 +99,7 @@ fn expand(text: &str, machine: &[Interface]) -> Result<String, TemplateError> {
                 ));
             }
         }
-        rest = behind;
+        rest = remaining;
     }
     Ok(expanded + rest)
 }
@@ -138,14 +141,16 @@ impl Pipeline<'_> {
     }
 
     fn argument(&mut self, depth: usize) -> Result<Option<Value>, TemplateError> {
-        let ends = |token: &Token| matches!(token, Token::Pipe | Token::Close);
-        let Some(token) = self.tokens.next_if(|token| !ends(token)) else { return Ok(None) };
+        let is_terminator = |token: &Token| matches!(token, Token::Pipe | Token::Close);
+        let Some(token) = self.tokens.next_if(|token| !is_terminator(token)) else {
+            return Ok(None);
+        };
         Ok(Some(match token {
             Token::Text(text) => Value::Text(text),
             Token::Number(number) => Value::Number(number),
             Token::Dot => Value::Interfaces(self.machine.to_vec()),
             Token::Word(function) => call(&function, Vec::new(), self.machine)?,
-            Token::Open if depth < DEEPEST => {
+            Token::Open if depth < MAX_DEPTH => {
                 let value = self.value(depth + 1)?;
                 if self.tokens.next() != Some(Token::Close) {
                     return Err(TemplateError::new("unclosed \"(\""));

@@ -9,7 +9,7 @@ use crate::key::Kind;
 
 /// A value of the wrong type for its key.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct WrongForm {
+pub(crate) struct TypeMismatch {
     /// Expected type, with its article ("a string").
     pub(crate) expected: &'static str,
     /// Actual type, with its article.
@@ -20,25 +20,25 @@ pub(crate) struct WrongForm {
 ///
 /// Strings are accepted for booleans and numbers, and HCL's single-object lists for objects. If
 /// `unwrap` is set, such lists nested inside blocks are unwrapped too.
-pub(crate) fn decode(kind: Kind, value: &Value, unwrap: bool) -> Result<Value, WrongForm> {
-    let wrong = || WrongForm { expected: article(kind), found: name(value) };
+pub(crate) fn decode(kind: Kind, value: &Value, unwrap: bool) -> Result<Value, TypeMismatch> {
+    let mismatch = || TypeMismatch { expected: describe_kind(kind), found: describe_type(value) };
     match kind {
-        Kind::Bool => bool_of(value).map(Value::Bool).ok_or_else(wrong),
-        Kind::Int | Kind::Port => int_of(value).map(Value::from).ok_or_else(wrong),
-        Kind::Float => float_of(value).map(Value::Number).ok_or_else(wrong),
+        Kind::Bool => to_bool(value).map(Value::Bool).ok_or_else(mismatch),
+        Kind::Int | Kind::Port => to_int(value).map(Value::from).ok_or_else(mismatch),
+        Kind::Float => to_float(value).map(Value::Number).ok_or_else(mismatch),
         Kind::String | Kind::Secret | Kind::Duration => match value {
             Value::String(_) => Ok(value.clone()),
-            _ => Err(wrong()),
+            _ => Err(mismatch()),
         },
-        Kind::StringList => strings(as_list(value)).ok_or_else(wrong),
-        Kind::StringMap => string_map(value).ok_or_else(wrong),
+        Kind::StringList => strings(as_list(value)).ok_or_else(mismatch),
+        Kind::StringMap => string_map(value).ok_or_else(mismatch),
         Kind::Any => Ok(value.clone()),
-        Kind::Blocks => objects(value, unwrap).ok_or_else(wrong),
+        Kind::Blocks => objects(value, unwrap).ok_or_else(mismatch),
     }
 }
 
 /// Coerces a flag value or a default from the key table to `kind`.
-pub(crate) fn from_text(kind: Kind, text: &str) -> Result<Value, WrongForm> {
+pub(crate) fn from_text(kind: Kind, text: &str) -> Result<Value, TypeMismatch> {
     let text = Value::from(text);
     match kind {
         Kind::StringList => Ok(Value::Array(vec![text])),
@@ -47,7 +47,7 @@ pub(crate) fn from_text(kind: Kind, text: &str) -> Result<Value, WrongForm> {
 }
 
 /// Converts a boolean, or a string that Go's `ParseBool` accepts.
-fn bool_of(value: &Value) -> Option<bool> {
+fn to_bool(value: &Value) -> Option<bool> {
     match value {
         Value::Bool(b) => Some(*b),
         Value::String(text) => parse_bool(text),
@@ -56,21 +56,21 @@ fn bool_of(value: &Value) -> Option<bool> {
 }
 
 /// Converts an integer, an integral float or a numeric string.
-fn int_of(value: &Value) -> Option<i64> {
+fn to_int(value: &Value) -> Option<i64> {
     match value {
-        Value::Number(number) => number.as_i64().or_else(|| whole(number.as_f64()?)),
+        Value::Number(number) => number.as_i64().or_else(|| exact_int(number.as_f64()?)),
         Value::String(text) => text.parse().ok(),
         _ => None,
     }
 }
 
 /// Converts a float that is integral and within the exactly representable range.
-fn whole(number: f64) -> Option<i64> {
-    const EXACT: f64 = 9_007_199_254_740_992.0;
-    (number.fract() == 0.0 && number.abs() <= EXACT).then_some(number as i64)
+fn exact_int(number: f64) -> Option<i64> {
+    const MAX_EXACT: f64 = 9_007_199_254_740_992.0;
+    (number.fract() == 0.0 && number.abs() <= MAX_EXACT).then_some(number as i64)
 }
 
-fn float_of(value: &Value) -> Option<Number> {
+fn to_float(value: &Value) -> Option<Number> {
     match value {
         Value::Number(number) => Some(number.clone()),
         Value::String(text) => Number::from_f64(text.parse().ok()?),
@@ -104,7 +104,7 @@ fn objects(value: &Value, unwrap: bool) -> Option<Value> {
 }
 
 /// Describes the type that `kind` expects, with its article.
-fn article(kind: Kind) -> &'static str {
+fn describe_kind(kind: Kind) -> &'static str {
     match kind {
         Kind::Bool => "true or false",
         Kind::Int | Kind::Port => "a whole number",
@@ -119,7 +119,7 @@ fn article(kind: Kind) -> &'static str {
 }
 
 /// Describes a value's type, with its article.
-pub(crate) fn name(value: &Value) -> &'static str {
+pub(crate) fn describe_type(value: &Value) -> &'static str {
     match value {
         Value::Null => "null",
         Value::Bool(_) => "a boolean",
@@ -140,7 +140,7 @@ mod tests {
         decode(kind, &value, false).unwrap()
     }
 
-    fn bad(kind: Kind, value: Value) {
+    fn assert_rejected(kind: Kind, value: Value) {
         assert!(decode(kind, &value, false).is_err(), "{kind:?} accepted {value}");
     }
 
@@ -154,18 +154,18 @@ mod tests {
 
     #[test]
     fn rejects_mismatched_types() {
-        bad(Kind::Bool, json!(1));
-        bad(Kind::Bool, json!("yes"));
-        bad(Kind::Int, json!(1.5));
-        bad(Kind::Int, json!(1e300));
-        bad(Kind::Int, json!(u64::MAX));
-        bad(Kind::Float, json!("NaN"));
-        bad(Kind::String, json!(1));
-        bad(Kind::Duration, json!(10));
-        bad(Kind::StringList, json!(["a", 1]));
-        bad(Kind::StringMap, json!({"a": 1}));
-        bad(Kind::StringMap, json!("a"));
-        bad(Kind::Blocks, json!(["a"]));
+        assert_rejected(Kind::Bool, json!(1));
+        assert_rejected(Kind::Bool, json!("yes"));
+        assert_rejected(Kind::Int, json!(1.5));
+        assert_rejected(Kind::Int, json!(1e300));
+        assert_rejected(Kind::Int, json!(u64::MAX));
+        assert_rejected(Kind::Float, json!("NaN"));
+        assert_rejected(Kind::String, json!(1));
+        assert_rejected(Kind::Duration, json!(10));
+        assert_rejected(Kind::StringList, json!(["a", 1]));
+        assert_rejected(Kind::StringMap, json!({"a": 1}));
+        assert_rejected(Kind::StringMap, json!("a"));
+        assert_rejected(Kind::Blocks, json!(["a"]));
     }
 
     #[test]

@@ -23,14 +23,14 @@ pub enum Warning {
         new: &'static str,
     },
     /// An obsolete key that has no effect.
-    WithoutEffect { key: &'static str },
+    ObsoleteKey { key: &'static str },
     /// A Consul Enterprise key.
     Enterprise {
         /// Name used in Consul's warning.
         key: &'static str,
     },
     /// A key for an unimplemented feature.
-    NotYet {
+    Unimplemented {
         key: String,
         /// Name of the missing feature.
         capability: &'static str,
@@ -39,9 +39,9 @@ pub enum Warning {
     /// A file in a configuration directory that is neither `.hcl` nor `.json`.
     SkippedFile { path: String },
     /// The template for an optional address matched nothing.
-    NothingFound { key: &'static str, text: String },
+    NoTemplateMatch { key: &'static str, text: String },
     /// No advertise address is configured and there are multiple candidates.
-    SeveralAddresses {
+    MultipleAddresses {
         /// The selected address and its interface.
         chosen: String,
         /// The remaining candidates.
@@ -61,7 +61,7 @@ pub enum Warning {
     /// The node name is longer than a DNS label.
     NodeNameTooLong { name: String },
     /// `bootstrap_expect` is above 1.
-    Expecting { servers: u32 },
+    BootstrapExpectIgnored { servers: u32 },
     /// The HTTP API listens on a non-loopback address without access control.
     OpenApi {
         /// The exposed addresses, comma-separated.
@@ -76,13 +76,13 @@ pub enum Warning {
     /// A deprecated name for a TLS version.
     OldTlsVersion { old: String, new: &'static str },
     /// Unsupported cipher suites were ignored.
-    CipherSuitesLeftOut {
+    CipherSuitesIgnored {
         key: &'static str,
         /// Their names, comma-separated.
         suites: String,
     },
     /// TLS is configured for the HTTPS API, but that listener is disabled.
-    HttpsIsOff {
+    HttpsDisabled {
         /// `tls.https` or `tls.defaults`.
         section: &'static str,
     },
@@ -103,13 +103,13 @@ impl fmt::Display for Warning {
             Self::DeprecatedFlag { old, new } => {
                 write!(f, "The flag '-{old}' is deprecated. Use the '-{new}' flag instead.")
             }
-            Self::WithoutEffect { key } => {
+            Self::ObsoleteKey { key } => {
                 write!(f, "config key \"{key}\" is deprecated and should be removed")
             }
             Self::Enterprise { key } => {
                 write!(f, "\"{key}\" is a Consul Enterprise configuration and will have no effect")
             }
-            Self::NotYet { key, capability, origin } => write!(
+            Self::Unimplemented { key, capability, origin } => write!(
                 f,
                 "\"{key}\" ({origin}) has no effect in this version, which lacks: {capability}"
             ),
@@ -119,10 +119,10 @@ impl fmt::Display for Warning {
                 "skipping file {path}, extension must be .hcl or .json, \
                  or config format must be set"
             ),
-            Self::NothingFound { key, text } => {
+            Self::NoTemplateMatch { key, text } => {
                 write!(f, "{key}: {text:?} matches no address on this host; treating it as unset")
             }
-            Self::SeveralAddresses { chosen, others } => write!(
+            Self::MultipleAddresses { chosen, others } => write!(
                 f,
                 "advertising {chosen}; other candidates are {}: set bind_addr or advertise_addr \
                  to choose",
@@ -151,7 +151,7 @@ impl fmt::Display for Warning {
                 "Node name {name:?} will not be discoverable via DNS due to it being too long. \
                  Valid lengths are between 1 and 63 bytes."
             ),
-            Self::Expecting { servers } => write!(
+            Self::BootstrapExpectIgnored { servers } => write!(
                 f,
                 "bootstrap_expect = {servers}: this server does not wait for the others and is \
                  a cluster of its own, because this version does not support multi-server \
@@ -175,10 +175,10 @@ impl fmt::Display for Warning {
                 f,
                 "'tls_min_version' value '{old}' is deprecated, please specify '{new}' instead"
             ),
-            Self::CipherSuitesLeftOut { key, suites } => {
+            Self::CipherSuitesIgnored { key, suites } => {
                 write!(f, "{key}: ignoring unsupported CBC cipher suites: {suites}")
             }
-            Self::HttpsIsOff { section } => write!(
+            Self::HttpsDisabled { section } => write!(
                 f,
                 "{section} does not apply to the HTTP API: HTTPS is disabled; set ports.https \
                  to enable it"

@@ -2,15 +2,15 @@
 //!
 //! The `watches` setting and the flags of `consul watch` are validated by the same rules.
 
+mod change_tracker;
 mod definition;
 mod error;
 mod handler;
-mod question;
-mod seen;
+mod query;
 mod zero_values;
 
+pub use change_tracker::{ChangeTracker, backoff};
 pub use definition::Watch;
 pub use error::WatchError;
 pub use handler::{HttpHandler, WatchHandler};
-pub use question::{Parameters, Question};
-pub use seen::{Seen, pause};
+pub use query::{Parameters, WatchQuery};

@@ -15,10 +15,10 @@ pub(crate) enum Host {
 
 /// Host and port at which an instance is reachable.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Reached {
+pub(crate) struct Endpoint {
     pub(crate) host: Host,
     /// `true` if this is the node's main address, so the node's DNS name resolves to it.
-    pub(crate) by_node: bool,
+    pub(crate) via_node: bool,
     pub(crate) port: u16,
 }
 
@@ -33,18 +33,18 @@ impl Host {
 }
 
 /// Candidate addresses: the main one and the tagged one for each IP family.
-struct Offered<'a> {
+struct Candidates<'a> {
     main: &'a str,
     ipv4: &'a str,
     ipv6: &'a str,
 }
 
-impl<'a> Offered<'a> {
+impl<'a> Candidates<'a> {
     /// Collects the candidates, looking up tagged addresses with `tagged`. With `wan`, WAN tags
     /// take precedence.
     fn new(main: &'a str, wan: bool, tagged: impl Fn(&str) -> Option<&'a str>) -> Self {
-        let pick = |wide: &str, local: &str| {
-            wan.then(|| tagged(wide)).flatten().or_else(|| tagged(local)).unwrap_or("")
+        let pick = |wan_value: &str, local: &str| {
+            wan.then(|| tagged(wan_value)).flatten().or_else(|| tagged(local)).unwrap_or("")
         };
         Self {
             main: wan.then(|| tagged("wan")).flatten().unwrap_or(main),
@@ -68,45 +68,45 @@ impl<'a> Offered<'a> {
 fn node_address<'n>(zone: &Zone, node: &'n Node, kind: RecordType) -> &'n str {
     let wan = zone.translate_wan && !node.datacenter.eq_ignore_ascii_case(&zone.datacenter);
     let tagged = |tag: &str| node.tagged_addresses.get(tag).map(|address| &**address);
-    Offered::new(&node.address, wan, tagged).choose(kind)
+    Candidates::new(&node.address, wan, tagged).choose(kind)
 }
 
 /// Returns the node's address, or `None` if it is empty or invalid.
-pub(crate) fn of_node(zone: &Zone, node: &Node, kind: RecordType) -> Option<Host> {
+pub(crate) fn node_host(zone: &Zone, node: &Node, kind: RecordType) -> Option<Host> {
     Host::parse(node_address(zone, node, kind))
 }
 
 /// Returns an instance's endpoint: its service address if it has one, otherwise its node's.
-pub(crate) fn of_instance(
+pub(crate) fn instance_endpoint(
     zone: &Zone,
     instance: &CheckServiceNode,
     imported: bool,
     kind: RecordType,
     question: &DomainName,
-) -> Option<Reached> {
+) -> Option<Endpoint> {
     let service = &instance.service;
     let wan = zone.translate_wan && imported;
     let tagged = |tag: &str| service.tagged_addresses.get(tag);
     let address = |tag: &str| tagged(tag).map(|tagged| &*tagged.address);
     let port = match tagged("wan") {
-        Some(wide) if wan && wide.port != 0 => wide.port,
+        Some(wan_value) if wan && wan_value.port != 0 => wan_value.port,
         _ => service.port,
     };
-    let own = Offered::new(&service.address, wan, address).choose(kind);
-    let by_node = || {
+    let service_address = Candidates::new(&service.address, wan, address).choose(kind);
+    let via_node = || {
         let text = node_address(zone, &instance.node, kind);
-        let by_node = *text == *instance.node.address;
-        Some(Reached { host: Host::parse(text)?, by_node, port })
+        let via_node = *text == *instance.node.address;
+        Some(Endpoint { host: Host::parse(text)?, via_node, port })
     };
-    if own.is_empty() {
-        return by_node();
+    if service_address.is_empty() {
+        return via_node();
     }
-    let host = Host::parse(own)?;
+    let host = Host::parse(service_address)?;
     match &host {
         // A CNAME to the queried name would loop.
-        Host::Name(name) if name.same_as(question) => {
-            by_node().filter(|reached| matches!(reached.host, Host::Ip(_)))
+        Host::Name(name) if name.eq_ignore_case(question) => {
+            via_node().filter(|endpoint| matches!(endpoint.host, Host::Ip(_)))
         }
-        _ => Some(Reached { host, by_node: false, port }),
+        _ => Some(Endpoint { host, via_node: false, port }),
     }
 }

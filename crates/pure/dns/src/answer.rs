@@ -14,19 +14,19 @@ use std::{cell::RefCell, collections::BTreeMap, net::IpAddr};
 
 use state::Executed;
 
-pub(crate) use alias::MAX_DEPTH;
+pub(crate) use alias::MAX_CNAME_DEPTH;
 
 use crate::{
     Data, DomainName, Draft, Rcode, Record, RecordType, Zone,
+    location::Location,
     lookup::Catalog,
-    name::{self, Asked},
-    place::Place,
+    name::{self, ParsedName},
     ttl,
 };
 
 /// Time and random seed for answering one question.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Moment {
+pub struct AnswerContext {
     /// Seconds since the Unix epoch, used as the zone's serial number.
     pub unix_seconds: u64,
     /// Seed for shuffling the records.
@@ -35,7 +35,7 @@ pub struct Moment {
 
 /// Request to execute a prepared query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Wanted<'n> {
+pub struct PreparedQueryCall<'n> {
     /// Partition of the query.
     pub partition: &'n str,
     /// Name or ID of the query.
@@ -45,7 +45,7 @@ pub struct Wanted<'n> {
 }
 
 /// Callback that executes a prepared query. Returns `None` if no query matches the name.
-pub type Execute<'a> = dyn Fn(&Wanted<'_>) -> Option<Executed> + 'a;
+pub type ExecuteQuery<'a> = dyn Fn(&PreparedQueryCall<'_>) -> Option<Executed> + 'a;
 
 /// Records obtained from recursors for external CNAME targets, keyed by lowercase name.
 pub type Resolved = BTreeMap<DomainName, Vec<Record>>;
@@ -54,9 +54,9 @@ pub type Resolved = BTreeMap<DomainName, Vec<Record>>;
 pub(crate) struct Answerer<'a> {
     pub(crate) zone: &'a Zone,
     pub(crate) catalog: Catalog<'a>,
-    pub(crate) moment: Moment,
+    pub(crate) context: AnswerContext,
     /// Executes prepared queries.
-    pub(crate) execute: &'a Execute<'a>,
+    pub(crate) execute: &'a ExecuteQuery<'a>,
     /// EDNS client subnet address, if the resolver sent one.
     pub(crate) subnet: Option<IpAddr>,
     /// `true` if the client supports EDNS. Otherwise fewer records are returned for a CNAME target.
@@ -64,7 +64,7 @@ pub(crate) struct Answerer<'a> {
     /// Results from recursors; `None` on the first pass, before they are queried.
     pub(crate) resolved: Option<&'a Resolved>,
     /// External names that need to be resolved by a recursor.
-    pub(crate) missing: RefCell<Vec<DomainName>>,
+    pub(crate) unresolved: RefCell<Vec<DomainName>>,
 }
 
 /// A question for a name in a served zone.
@@ -87,7 +87,7 @@ impl Answerer<'_> {
     pub(crate) fn answer(&self, question: &Question<'_>) -> Draft {
         let mut draft = self.records(question);
         // Hints apply only to the original question, and need EDNS to be delivered.
-        if draft.rcode == Rcode::NxDomain && self.edns && question.depth == MAX_DEPTH {
+        if draft.rcode == Rcode::NxDomain && self.edns && question.depth == MAX_CNAME_DEPTH {
             draft.hint = self.hint(question);
         }
         draft
@@ -99,41 +99,50 @@ impl Answerer<'_> {
             RecordType::Soa | RecordType::Ns => return self.authority(question),
             _ => {}
         }
-        match self.asked(question) {
+        match self.parse_lookup(question) {
             None => self.not_found(question.zone),
-            Some(asked) => self.dispatch(question, &asked),
+            Some(lookup) => self.dispatch(question, &lookup),
         }
     }
 
-    fn asked(&self, question: &Question<'_>) -> Option<Asked> {
+    fn parse_lookup(&self, question: &Question<'_>) -> Option<ParsedName> {
         let labels: Option<Vec<&str>> =
             question.labels.iter().map(|label| str::from_utf8(label).ok()).collect();
         name::parse(&labels?, question.kind == RecordType::Srv)
     }
 
-    fn dispatch(&self, question: &Question<'_>, asked: &Asked) -> Draft {
-        if asked.place().is_some_and(|place| !self.exists(place)) {
+    fn dispatch(&self, question: &Question<'_>, lookup: &ParsedName) -> Draft {
+        if lookup.location().is_some_and(|location| !self.exists(location)) {
             return self.not_found(question.zone);
         }
-        let found = match asked {
-            Asked::Service { name, tag, port, place } => {
-                self.service(question, name, tag.as_deref(), port.as_deref(), place)
+        let found = match lookup {
+            ParsedName::Service { name, tag, port, location } => {
+                self.service(question, name, tag.as_deref(), port.as_deref(), location)
             }
-            Asked::Connect { name, place } => self.connect(question, name, place),
-            Asked::Node { name, place } => self.node(question, name, place),
-            Asked::Virtual { name, place } => self.virtual_address(question, name, place),
-            Asked::Address(ip) => Some(self.spelled_out(question, *ip)),
-            Asked::Ingress { name, place } => self.ingress(question, name, place),
-            Asked::PreparedQuery { name, place } => self.prepared_query(question, name, place),
+            ParsedName::Connect { name, location } => self.connect(question, name, location),
+            ParsedName::Node { name, location } => self.node(question, name, location),
+            ParsedName::Virtual { name, location } => {
+                self.virtual_address(question, name, location)
+            }
+            ParsedName::Address(ip) => Some(self.addr_lookup(question, *ip)),
+            ParsedName::Ingress { name, location } => self.ingress(question, name, location),
+            ParsedName::PreparedQuery { name, location } => {
+                self.prepared_query(question, name, location)
+            }
         };
         found.unwrap_or_else(|| self.not_found(question.zone))
     }
 
     /// Answers with the service's virtual IP. An unknown service and one without a virtual IP both
     /// yield no records.
-    fn virtual_address(&self, question: &Question<'_>, name: &str, place: &Place) -> Option<Draft> {
-        let at = self.locality(place)?;
-        let found = self.catalog.virtual_address(&at.wanted(name, None, true));
+    fn virtual_address(
+        &self,
+        question: &Question<'_>,
+        name: &str,
+        location: &Location,
+    ) -> Option<Draft> {
+        let locality = self.locality(location)?;
+        let found = self.catalog.virtual_address(&locality.selector(name, None, true));
         let record = |ip| self.address_record(question, ip);
         // Returned for any record type, as in Consul.
         Some(Draft {
@@ -144,10 +153,13 @@ impl Answerer<'_> {
 
     /// Answers an `addr` lookup with the address encoded in the name. It goes in the additional
     /// section if another record type was requested.
-    fn spelled_out(&self, question: &Question<'_>, ip: IpAddr) -> Draft {
+    fn addr_lookup(&self, question: &Question<'_>, ip: IpAddr) -> Draft {
         let mut draft = Draft::new(Rcode::NoError);
-        let section =
-            if question.kind.wants(ip) { &mut draft.answers } else { &mut draft.additionals };
+        let section = if question.kind.accepts_address(ip) {
+            &mut draft.answers
+        } else {
+            &mut draft.additionals
+        };
         section.extend(self.address_record(question, ip));
         draft
     }
@@ -162,7 +174,7 @@ impl Answerer<'_> {
     }
 
     /// Adds the SOA to an empty answer, marking it as NODATA (RFC 2308 section 2.2).
-    fn complete(&self, mut draft: Draft, zone: &DomainName) -> Draft {
+    fn add_soa_if_empty(&self, mut draft: Draft, zone: &DomainName) -> Draft {
         if draft.answers.is_empty() {
             draft.authorities.extend(self.soa(zone));
         }

@@ -9,4 +9,4 @@ pub use decode::{Rejected, decode, decode_records};
 pub use encode::{Compression, Header, encode, encode_question, encode_rejection};
 
 /// Size of a message header, in bytes.
-pub const HEADER: usize = 12;
+pub const HEADER_LEN: usize = 12;

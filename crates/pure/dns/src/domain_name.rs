@@ -3,11 +3,11 @@
 use std::fmt;
 
 /// Maximum length of a label, in bytes (RFC 1035 section 2.3.4).
-const MAX_LABEL: usize = 63;
+const MAX_LABEL_LEN: usize = 63;
 /// Maximum length of a name in wire form, excluding the terminating zero, in bytes.
-const MAX_WIRE: usize = 254;
+const MAX_WIRE_LEN: usize = 254;
 
-/// An absolute domain name. Labels keep their case; [`Self::same_as`] compares case-insensitively
+/// An absolute domain name. Labels keep their case; [`Self::eq_ignore_case`] compares case-insensitively
 /// (RFC 4343).
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct DomainName {
@@ -22,13 +22,13 @@ impl DomainName {
         let mut wire = Vec::with_capacity(64);
         for label in labels {
             let length = u8::try_from(label.len()).ok()?;
-            if label.is_empty() || label.len() > MAX_LABEL {
+            if label.is_empty() || label.len() > MAX_LABEL_LEN {
                 return None;
             }
             wire.push(length);
             wire.extend_from_slice(label);
         }
-        (wire.len() <= MAX_WIRE).then_some(Self { wire })
+        (wire.len() <= MAX_WIRE_LEN).then_some(Self { wire })
     }
 
     /// Parses `a.b.c`, with or without a trailing dot; `.` is the root. Escapes are not supported.
@@ -63,13 +63,13 @@ impl DomainName {
     }
 
     /// Iterates over the name and its ancestors, excluding the root, in wire form.
-    pub(crate) fn ends(&self) -> impl Iterator<Item = &[u8]> {
+    pub(crate) fn suffixes(&self) -> impl Iterator<Item = &[u8]> {
         let mut rest = self.wire();
         std::iter::from_fn(move || {
-            let whole = rest;
-            let (length, tail) = whole.split_first()?;
+            let suffix = rest;
+            let (length, tail) = suffix.split_first()?;
             rest = tail.get(usize::from(*length)..)?;
-            Some(whole)
+            Some(suffix)
         })
     }
 
@@ -79,7 +79,7 @@ impl DomainName {
     }
 
     /// Returns `true` if the names are equal, ignoring ASCII case.
-    pub fn same_as(&self, other: &Self) -> bool {
+    pub fn eq_ignore_case(&self, other: &Self) -> bool {
         self.wire.eq_ignore_ascii_case(&other.wire)
     }
 
@@ -96,8 +96,8 @@ impl DomainName {
         let inside = labels.len().checked_sub(zone.labels().count())?;
         let tail = labels.split_off(inside);
         let same = tail.iter().zip(zone.labels()).all(|(a, b)| a.eq_ignore_ascii_case(b));
-        let spelled = Self::from_labels(tail).filter(|_| same)?;
-        Some((labels, spelled))
+        let client_zone = Self::from_labels(tail).filter(|_| same)?;
+        Some((labels, client_zone))
     }
 
     /// Writes the presentation form, escaping octets outside printable ASCII as `\ddd`.
@@ -154,13 +154,13 @@ mod tests {
 
     #[test]
     fn zone_match_ignores_and_preserves_case() {
-        let asked = name("web.service.CONSUL");
-        let (labels, spelled) = asked.split_zone(&name("consul.")).unwrap();
+        let query = name("web.service.CONSUL");
+        let (labels, client_zone) = query.split_zone(&name("consul.")).unwrap();
         assert_eq!(labels, [b"web".as_slice(), b"service"]);
-        assert_eq!(spelled.to_string(), "CONSUL.");
+        assert_eq!(client_zone.to_string(), "CONSUL.");
         assert!(name("notconsul.").split_zone(&name("consul.")).is_none());
         assert!(name("consul.").split_zone(&name("a.consul.")).is_none());
-        assert!(asked.same_as(&name("WEB.service.consul")));
-        assert_eq!(asked.to_lower().to_string(), "web.service.consul.");
+        assert!(query.eq_ignore_case(&name("WEB.service.consul")));
+        assert_eq!(query.to_lower().to_string(), "web.service.consul.");
     }
 }

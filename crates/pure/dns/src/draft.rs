@@ -43,7 +43,7 @@ pub struct Draft {
     /// The additional section.
     pub additionals: Vec<Record>,
     /// `true` if the answer may differ between clients, for example by subnet.
-    pub for_client: bool,
+    pub client_specific: bool,
     /// Human-readable hint about a failure, sent to EDNS clients as an Extended DNS Error (RFC
     /// 8914).
     pub hint: Option<String>,
@@ -58,13 +58,13 @@ impl Draft {
             answers: Vec::new(),
             authorities: Vec::new(),
             additionals: Vec::new(),
-            for_client: false,
+            client_specific: false,
             hint: None,
         }
     }
 
     /// Creates an empty non-authoritative answer.
-    pub fn foreign(rcode: Rcode) -> Self {
+    pub fn non_authoritative(rcode: Rcode) -> Self {
         Self { authoritative: false, ..Self::new(rcode) }
     }
 }

@@ -18,7 +18,7 @@ mod domain_name;
 mod record;
 mod request;
 
-mod place;
+mod location;
 
 mod name;
 mod reverse;
@@ -39,13 +39,13 @@ mod truncate;
 pub mod recurse;
 mod respond;
 
-pub use answer::{Execute, Moment, Resolved, Wanted};
+pub use answer::{AnswerContext, ExecuteQuery, PreparedQueryCall, Resolved};
 pub use domain_name::DomainName;
 pub use draft::{Draft, Rcode};
-pub use name::{Asked, parse};
-pub use place::{Cluster, Place};
+pub use location::{Cluster, Location};
+pub use name::{ParsedName, parse};
 pub use record::{Authority, Data, Record, RecordType, Service};
 pub use request::{Edns, Request, Subnet, Transport};
-pub use respond::{Responder, Step, Unfinished};
+pub use respond::{PendingAnswer, Responder, Step};
 pub use source::{Lookup, Source};
 pub use zone::{InvalidDomain, Zone};

@@ -20,7 +20,7 @@ pub(crate) struct Catalog<'a> {
 }
 
 /// Selects service instances. The store matches names and tags case-insensitively.
-pub(crate) struct Wanted<'a> {
+pub(crate) struct InstanceSelector<'a> {
     pub(crate) scope: &'a Scope,
     pub(crate) namespace: &'a str,
     pub(crate) service: &'a str,
@@ -32,7 +32,7 @@ pub(crate) struct Wanted<'a> {
 }
 
 /// The node or service that has an IP address.
-pub(crate) enum Known {
+pub(crate) enum AddressOwner {
     Node(Str),
     Service { name: Str, namespace: Str },
 }
@@ -51,28 +51,28 @@ impl<'a> Catalog<'a> {
 
     /// Returns the instances that are neither critical nor in maintenance or, with `only_passing`,
     /// only the passing ones.
-    pub(crate) fn healthy(&self, wanted: &Wanted<'_>) -> Vec<CheckServiceNode> {
-        let mut instances = self.instances(wanted);
+    pub(crate) fn healthy(&self, selector: &InstanceSelector<'_>) -> Vec<CheckServiceNode> {
+        let mut instances = self.instances(selector);
         // External monitors may report custom statuses, which are treated like warnings.
-        let may_be_called = |check: &Arc<HealthCheck>| match CheckStatus::parse(&check.status) {
+        let is_acceptable = |check: &Arc<HealthCheck>| match CheckStatus::parse(&check.status) {
             Some(CheckStatus::Passing) => true,
             Some(CheckStatus::Critical | CheckStatus::Maintenance) => false,
             Some(CheckStatus::Warning) | None => !self.only_passing,
         };
-        instances.retain(|instance| instance.checks.iter().all(may_be_called));
+        instances.retain(|instance| instance.checks.iter().all(is_acceptable));
         instances
     }
 
     /// Returns `true` if any instance matches, regardless of health.
-    pub(crate) fn is_known(&self, wanted: &Wanted<'_>) -> bool {
-        !self.instances(wanted).is_empty()
+    pub(crate) fn has_instances(&self, selector: &InstanceSelector<'_>) -> bool {
+        !self.instances(selector).is_empty()
     }
 
     /// Queries in lowercase, so that questions differing only in case share a result.
-    fn instances(&self, wanted: &Wanted<'_>) -> Vec<CheckServiceNode> {
-        let (scope, namespace) = (wanted.scope.clone(), wanted.namespace.into());
-        let service = wanted.service.to_lowercase().into();
-        if wanted.ingress {
+    fn instances(&self, selector: &InstanceSelector<'_>) -> Vec<CheckServiceNode> {
+        let (scope, namespace) = (selector.scope.clone(), selector.namespace.into());
+        let service = selector.service.to_lowercase().into();
+        if selector.ingress {
             let tenancy = Tenancy { partition: scope.partition, namespace };
             return self.query(&query::IngressInstances { tenancy, service });
         }
@@ -80,8 +80,8 @@ impl<'a> Catalog<'a> {
             scope,
             namespace,
             name: service,
-            connect: wanted.connect,
-            tags: wanted.tag.iter().map(|tag| tag.to_ascii_lowercase().into()).collect(),
+            connect: selector.connect,
+            tags: selector.tag.iter().map(|tag| tag.to_ascii_lowercase().into()).collect(),
         })
     }
 
@@ -95,11 +95,11 @@ impl<'a> Catalog<'a> {
     }
 
     /// Returns the virtual IP of a service, even if it has no instances.
-    pub(crate) fn virtual_address(&self, wanted: &Wanted<'_>) -> Option<IpAddr> {
+    pub(crate) fn virtual_address(&self, selector: &InstanceSelector<'_>) -> Option<IpAddr> {
         let query = query::VirtualAddressGet {
-            scope: wanted.scope.clone(),
-            namespace: wanted.namespace.into(),
-            service: wanted.service.to_lowercase().into(),
+            scope: selector.scope.clone(),
+            namespace: selector.namespace.into(),
+            service: selector.service.to_lowercase().into(),
         };
         self.query(&query).map(|row| row.address().into())
     }
@@ -110,11 +110,11 @@ impl<'a> Catalog<'a> {
     }
 
     /// Returns the first node with this address, or else the first service.
-    pub(crate) fn owner_of(&self, scope: &Scope, ip: IpAddr) -> Option<Known> {
-        let has = |text: &str| text.parse() == Ok(ip);
+    pub(crate) fn address_owner(&self, scope: &Scope, ip: IpAddr) -> Option<AddressOwner> {
+        let matches_ip = |text: &str| text.parse() == Ok(ip);
         let nodes = self.query(&query::NodeList { scope: scope.clone() });
-        if let Some(node) = nodes.iter().find(|node| has(&node.address)) {
-            return Some(Known::Node(node.node.clone()));
+        if let Some(node) = nodes.iter().find(|node| matches_ip(&node.address)) {
+            return Some(AddressOwner::Node(node.node.clone()));
         }
         nodes.iter().find_map(|node| {
             let query = query::NodeServices {
@@ -123,9 +123,9 @@ impl<'a> Catalog<'a> {
                 node: node.node.clone(),
             };
             let (_, services) = self.query(&query)?;
-            let found = services.iter().find(|service| has(&service.address))?;
+            let found = services.iter().find(|service| matches_ip(&service.address))?;
             let (name, namespace) = (found.service.clone(), found.namespace.clone());
-            Some(Known::Service { name, namespace })
+            Some(AddressOwner::Service { name, namespace })
         })
     }
 }
@@ -151,12 +151,12 @@ mod tests {
     /// Some resolvers randomize letter case to make answers harder to forge.
     #[test]
     fn store_query_is_independent_of_name_case() {
-        let asked = Recorder::default();
-        let catalog = Catalog::new(&asked, false);
+        let queries = Recorder::default();
+        let catalog = Catalog::new(&queries, false);
         for (service, tag) in [("web", "v1"), ("wEb", "V1")] {
             let scope = &Scope::default();
             let tag = Some(tag);
-            catalog.healthy(&Wanted {
+            catalog.healthy(&InstanceSelector {
                 scope,
                 namespace: "default",
                 service,
@@ -165,7 +165,7 @@ mod tests {
                 ingress: false,
             });
         }
-        let asked = asked.0.into_inner();
-        assert_eq!(asked[0], asked[1]);
+        let queries = queries.0.into_inner();
+        assert_eq!(queries[0], queries[1]);
     }
 }

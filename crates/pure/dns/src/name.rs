@@ -4,11 +4,11 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use model::tenancy::DEFAULT;
 
-use crate::place::{Cluster, Place};
+use crate::location::{Cluster, Location};
 
 /// The lookup that a name denotes. Names keep the client's case.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Asked {
+pub enum ParsedName {
     /// Instances of a service, optionally filtered by tag.
     Service {
         name: String,
@@ -16,37 +16,37 @@ pub enum Asked {
         tag: Option<String>,
         /// Restricts the result to instances with this named port, which SRV records then carry.
         port: Option<String>,
-        place: Place,
+        location: Location,
     },
     /// Instances that accept mesh connections for a service. A peer suffix is parsed but ignored.
     Connect {
         name: String,
         /// Locality of the lookup; never a peer.
-        place: Place,
+        location: Location,
     },
     /// The virtual IP of a service.
     Virtual {
         name: String,
         /// Locality of the lookup: local or a peer, never another datacenter.
-        place: Place,
+        location: Location,
     },
     /// Ingress gateways that expose a service.
     Ingress {
         name: String,
         /// Locality of the lookup; never a peer.
-        place: Place,
+        location: Location,
     },
     Node {
         /// Node name, which may contain dots.
         name: String,
         /// Locality of the lookup. Nodes exist only in the default namespace.
-        place: Place,
+        location: Location,
     },
     PreparedQuery {
         /// Query ID or name, which may contain dots.
         name: String,
         /// Locality of the query; never a peer or a namespace.
-        place: Place,
+        location: Location,
     },
     /// An IP address encoded in hexadecimal.
     Address(IpAddr),
@@ -66,7 +66,7 @@ enum Kind {
 
 impl Kind {
     fn parse(label: &str) -> Option<Self> {
-        const WORDS: [(&str, Kind); 7] = [
+        const KEYWORDS: [(&str, Kind); 7] = [
             ("service", Kind::Service),
             ("connect", Kind::Connect),
             ("virtual", Kind::Virtual),
@@ -75,27 +75,27 @@ impl Kind {
             ("query", Kind::Query),
             ("addr", Kind::Addr),
         ];
-        WORDS.iter().find(|(word, _)| word.eq_ignore_ascii_case(label)).map(|(_, kind)| *kind)
+        KEYWORDS.iter().find(|(word, _)| word.eq_ignore_ascii_case(label)).map(|(_, kind)| *kind)
     }
 }
 
-impl Asked {
+impl ParsedName {
     /// Returns the locality of the lookup, or `None` for an address lookup.
-    pub const fn place(&self) -> Option<&Place> {
+    pub const fn location(&self) -> Option<&Location> {
         match self {
-            Self::Service { place, .. }
-            | Self::Connect { place, .. }
-            | Self::Virtual { place, .. }
-            | Self::Ingress { place, .. }
-            | Self::Node { place, .. }
-            | Self::PreparedQuery { place, .. } => Some(place),
+            Self::Service { location, .. }
+            | Self::Connect { location, .. }
+            | Self::Virtual { location, .. }
+            | Self::Ingress { location, .. }
+            | Self::Node { location, .. }
+            | Self::PreparedQuery { location, .. } => Some(location),
             Self::Address(_) => None,
         }
     }
 }
 
 /// One candidate split of a name around a keyword.
-struct Reading<'l> {
+struct NameSplit<'l> {
     /// Labels to the left of the keyword.
     parts: &'l [&'l str],
     kind: Kind,
@@ -110,43 +110,48 @@ struct Reading<'l> {
 ///
 /// The rightmost keyword wins, unless that leaves an invalid suffix: a locality may be named like a
 /// keyword, as the partition is in `n1.node.node.ap`.
-pub fn parse(labels: &[&str], srv: bool) -> Option<Asked> {
-    let whole = |reading: &Reading<'_>| !Place::is_lone_word(reading.suffix);
-    let first = readings(labels, srv).filter(whole).find_map(|reading| reading.asked());
-    first.or_else(|| readings(labels, srv).find_map(|reading| reading.asked()))
+pub fn parse(labels: &[&str], srv: bool) -> Option<ParsedName> {
+    let has_complete_suffix = |split: &NameSplit<'_>| !Location::is_lone_keyword(split.suffix);
+    let first = splits(labels, srv).filter(has_complete_suffix).find_map(|split| split.to_lookup());
+    first.or_else(|| splits(labels, srv).find_map(|split| split.to_lookup()))
 }
 
 /// Iterates over all candidate splits, starting at the rightmost keyword.
-fn readings<'l>(labels: &'l [&'l str], srv: bool) -> impl Iterator<Item = Reading<'l>> {
+fn splits<'l>(labels: &'l [&'l str], srv: bool) -> impl Iterator<Item = NameSplit<'l>> {
     let protocol = labels.iter().rposition(|label| srv && label.starts_with('_'));
-    let kind = |at: usize| labels.get(at).and_then(|label| Kind::parse(label));
+    let kind = |index: usize| labels.get(index).and_then(|label| Kind::parse(label));
     // Do not imply `service` where it is written explicitly.
-    let implicit = protocol.map(|at| at + 1).filter(|at| kind(*at) != Some(Kind::Service));
-    (0..=labels.len()).rev().flat_map(move |at| {
-        let explicit = kind(at).map(|kind| (kind, at + 1));
-        let implicit = (implicit == Some(at)).then_some((Kind::Service, at));
+    let implicit =
+        protocol.map(|index| index + 1).filter(|index| kind(*index) != Some(Kind::Service));
+    (0..=labels.len()).rev().flat_map(move |index| {
+        let explicit = kind(index).map(|kind| (kind, index + 1));
+        let implicit = (implicit == Some(index)).then_some((Kind::Service, index));
         [explicit, implicit].into_iter().flatten().filter_map(move |(kind, right)| {
-            Some(Reading { parts: labels.get(..at)?, kind, suffix: labels.get(right..)? })
+            Some(NameSplit { parts: labels.get(..index)?, kind, suffix: labels.get(right..)? })
         })
     })
 }
 
-impl Reading<'_> {
-    fn asked(&self) -> Option<Asked> {
+impl NameSplit<'_> {
+    fn to_lookup(&self) -> Option<ParsedName> {
         let Self { parts, kind, suffix } = *self;
         let last = (*parts.last()?).to_owned();
-        let place = || Place::parse(suffix);
+        let location = || Location::parse(suffix);
         match kind {
             Kind::Service => service(parts, suffix),
-            Kind::Connect => Some(Asked::Connect { name: last, place: place()?.never_peer() }),
-            Kind::Ingress => Some(Asked::Ingress { name: last, place: place()?.never_peer() }),
-            Kind::Virtual => {
-                Some(Asked::Virtual { name: last, place: Place::parse_of_virtual(suffix)? })
+            Kind::Connect => {
+                Some(ParsedName::Connect { name: last, location: location()?.without_peer() })
             }
-            Kind::Node => node(parts, place()?),
-            Kind::Query => prepared_query(parts, place()?),
+            Kind::Ingress => {
+                Some(ParsedName::Ingress { name: last, location: location()?.without_peer() })
+            }
+            Kind::Virtual => {
+                Some(ParsedName::Virtual { name: last, location: Location::parse_virtual(suffix)? })
+            }
+            Kind::Node => node(parts, location()?),
+            Kind::Query => prepared_query(parts, location()?),
             Kind::Addr => match parts {
-                [hex] => address(hex).map(Asked::Address),
+                [hex] => parse_hex_address(hex).map(ParsedName::Address),
                 _ => None,
             },
         }
@@ -154,29 +159,29 @@ impl Reading<'_> {
 }
 
 /// Builds a node lookup. The namespace must be absent or `default`.
-fn node(parts: &[&str], place: Place) -> Option<Asked> {
+fn node(parts: &[&str], location: Location) -> Option<ParsedName> {
     let default = |namespace: &String| namespace.eq_ignore_ascii_case(DEFAULT);
-    let namespaced = place.namespace.as_ref().is_some_and(|namespace| !default(namespace));
-    (!namespaced).then(|| Asked::Node { name: parts.join("."), place })
+    let namespaced = location.namespace.as_ref().is_some_and(|namespace| !default(namespace));
+    (!namespaced).then(|| ParsedName::Node { name: parts.join("."), location })
 }
 
 /// Parses `_web._tcp`, `_web._tag` (RFC 2782), `web` or `tag.web`. The tag may contain dots.
-fn service(parts: &[&str], suffix: &[&str]) -> Option<Asked> {
-    let (port, place) = Place::parse_with_port(suffix)?;
+fn service(parts: &[&str], suffix: &[&str]) -> Option<ParsedName> {
+    let (port, location) = Location::parse_with_port(suffix)?;
     if let [name, tag] = parts
         && let (Some(name), Some(tag)) = (name.strip_prefix('_'), tag.strip_prefix('_'))
     {
         let tag = (!tag.eq_ignore_ascii_case("tcp") && !tag.is_empty()).then(|| tag.to_owned());
-        return Some(Asked::Service { name: name.to_owned(), tag, port, place });
+        return Some(ParsedName::Service { name: name.to_owned(), tag, port, location });
     }
     let (name, tags) = parts.split_last()?;
     let tag = (!tags.is_empty()).then(|| tags.join("."));
-    Some(Asked::Service { name: (*name).to_owned(), tag, port, place })
+    Some(ParsedName::Service { name: (*name).to_owned(), tag, port, location })
 }
 
 /// Parses `name`, `name.with.dots` or `_name._tcp`. The protocol label is ignored.
-fn prepared_query(parts: &[&str], place: Place) -> Option<Asked> {
-    if place.namespace.is_some() || matches!(place.cluster, Cluster::Peer(_)) {
+fn prepared_query(parts: &[&str], location: Location) -> Option<ParsedName> {
+    if location.namespace.is_some() || matches!(location.cluster, Cluster::Peer(_)) {
         return None;
     }
     let name = match parts {
@@ -187,11 +192,11 @@ fn prepared_query(parts: &[&str], place: Place) -> Option<Asked> {
         }
         parts => parts.join("."),
     };
-    Some(Asked::PreparedQuery { name, place })
+    Some(ParsedName::PreparedQuery { name, location })
 }
 
 /// Parses an IPv4 address from 8 hex digits, or an IPv6 address from 32.
-fn address(hex: &str) -> Option<IpAddr> {
+fn parse_hex_address(hex: &str) -> Option<IpAddr> {
     // `from_str_radix` would accept a leading sign.
     if !hex.bytes().all(|byte| byte.is_ascii_hexdigit()) {
         return None;
@@ -203,8 +208,8 @@ fn address(hex: &str) -> Option<IpAddr> {
     }
 }
 
-/// Formats an IP address as the hex digits that [`address`] parses.
-pub(crate) fn hexadecimal(ip: IpAddr) -> String {
+/// Formats an IP address as the hex digits that [`parse_hex_address`] parses.
+pub(crate) fn to_hex(ip: IpAddr) -> String {
     match ip {
         IpAddr::V4(ip) => format!("{:08x}", ip.to_bits()),
         IpAddr::V6(ip) => format!("{:032x}", ip.to_bits()),

@@ -52,7 +52,7 @@ impl RecordType {
     }
 
     /// Returns `true` if an address of this family answers a question of this type.
-    pub const fn wants(self, ip: IpAddr) -> bool {
+    pub const fn accepts_address(self, ip: IpAddr) -> bool {
         match self {
             Self::Any => true,
             Self::A => ip.is_ipv4(),

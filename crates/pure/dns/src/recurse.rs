@@ -2,47 +2,47 @@
 
 use crate::{
     Draft, Rcode, Record, RecordType, Request, Transport,
-    codec::{self, HEADER, Header},
+    codec::{self, HEADER_LEN, Header},
     domain_name::DomainName,
 };
 
 /// Classification of a packet from a recursor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum ReplyKind {
     /// A usable reply: NOERROR or NXDOMAIN.
     Answer,
     /// An error reply. Another recursor may succeed.
     Failed,
     /// Not a reply to this query.
-    Stray,
+    Unrelated,
 }
 
 /// A query to a recursor under a fresh ID: the client's packet, or a lookup of a CNAME target.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Outgoing {
+pub struct RecursorQuery {
     packet: Vec<u8>,
     /// Length of the question section, in bytes.
-    question: usize,
+    question_len: usize,
 }
 
-impl std::fmt::Debug for Outgoing {
+impl std::fmt::Debug for RecursorQuery {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("RecursorQuery").field("bytes", &self.packet.len()).finish()
     }
 }
 
-impl Outgoing {
+impl RecursorQuery {
     /// Copies the client's packet, from which `request` was decoded, with a new ID.
     pub fn forward(packet: &[u8], request: &Request, id: u16) -> Self {
         let mut packet = packet.to_vec();
         set_id(&mut packet, id);
-        Self { packet, question: request.name.wire_len() + 4 }
+        Self { packet, question_len: request.name.wire_len() + 4 }
     }
 
     /// Builds a query for the addresses of a CNAME target.
     pub fn addresses(name: &DomainName, kind: RecordType, id: u16) -> Self {
         let packet = codec::encode_question(id, name, kind);
-        Self { question: packet.len() - HEADER, packet }
+        Self { question_len: packet.len() - HEADER_LEN, packet }
     }
 
     /// Returns the encoded query.
@@ -51,25 +51,25 @@ impl Outgoing {
     }
 
     /// Classifies a packet from the recursor's address. Its ID and question must match the query.
-    pub fn judge(&self, reply: &[u8]) -> Verdict {
-        let question = HEADER..HEADER + self.question;
+    pub fn classify(&self, reply: &[u8]) -> ReplyKind {
+        let question = HEADER_LEN..HEADER_LEN + self.question_len;
         let (Some(sent), Some(echoed)) = (self.packet.get(question.clone()), reply.get(question))
         else {
-            return self.judge_bare(reply);
+            return self.classify_header_only(reply);
         };
         if !self.same_id(reply) || !sent.eq_ignore_ascii_case(echoed) {
-            return Verdict::Stray;
+            return ReplyKind::Unrelated;
         }
         match rcode(reply) {
-            0 | 3 => Verdict::Answer,
-            _ => Verdict::Failed,
+            0 | 3 => ReplyKind::Answer,
+            _ => ReplyKind::Failed,
         }
     }
 
     /// Classifies a reply without a question section, which error replies may omit.
-    fn judge_bare(&self, reply: &[u8]) -> Verdict {
-        let failed = reply.len() >= HEADER && self.same_id(reply) && rcode(reply) != 0;
-        if failed { Verdict::Failed } else { Verdict::Stray }
+    fn classify_header_only(&self, reply: &[u8]) -> ReplyKind {
+        let is_error = reply.len() >= HEADER_LEN && self.same_id(reply) && rcode(reply) != 0;
+        if is_error { ReplyKind::Failed } else { ReplyKind::Unrelated }
     }
 
     fn same_id(&self, reply: &[u8]) -> bool {
@@ -83,31 +83,36 @@ fn rcode(reply: &[u8]) -> u8 {
 }
 
 fn set_id(packet: &mut [u8], id: u16) {
-    if let Some(place) = packet.get_mut(..2) {
-        place.copy_from_slice(&id.to_be_bytes());
+    if let Some(id_bytes) = packet.get_mut(..2) {
+        id_bytes.copy_from_slice(&id.to_be_bytes());
     }
 }
 
 /// Prepares a recursor's reply for the client by restoring its ID. A reply that is too large is
 /// replaced by an empty one with TC set.
 pub fn relay(request: &Request, mut reply: Vec<u8>, transport: Transport) -> Option<Vec<u8>> {
-    let room = match transport {
+    let max_len = match transport {
         Transport::Tcp => usize::from(u16::MAX),
         Transport::Udp => request.edns.map_or(512, |edns| usize::from(edns.udp_size.max(512))),
     };
-    if reply.len() <= room {
+    if reply.len() <= max_len {
         set_id(&mut reply, request.id);
         return Some(reply);
     }
     let header = Header { truncated: true, recursion_available: true };
-    let draft = Draft::foreign(Rcode::NoError);
+    let draft = Draft::non_authoritative(Rcode::NoError);
     codec::encode(request, header, &draft, codec::Compression::On)
 }
 
 /// Builds the SERVFAIL reply for when all recursors have failed.
-pub fn failed(request: &Request) -> Option<Vec<u8>> {
+pub fn servfail(request: &Request) -> Option<Vec<u8>> {
     let header = Header { truncated: false, recursion_available: true };
-    codec::encode(request, header, &Draft::foreign(Rcode::ServFail), codec::Compression::On)
+    codec::encode(
+        request,
+        header,
+        &Draft::non_authoritative(Rcode::ServFail),
+        codec::Compression::On,
+    )
 }
 
 /// Returns the address and CNAME records in a recursor's answer, or none if it is malformed.

@@ -3,15 +3,16 @@
 use std::cell::{Cell, RefCell};
 
 use crate::{
-    DomainName, Draft, Execute, Moment, Rcode, RecordType, Request, Resolved, Transport, Zone,
-    answer::{Answerer, MAX_DEPTH, Question},
+    AnswerContext, DomainName, Draft, ExecuteQuery, Rcode, RecordType, Request, Resolved,
+    Transport, Zone,
+    answer::{Answerer, MAX_CNAME_DEPTH, Question},
     codec,
     lookup::Catalog,
     request::{CLASS_ANY, CLASS_IN},
     reverse,
     source::Source,
     truncate,
-    zone::Owner,
+    zone::NameOwner,
 };
 
 /// Record type DS, Delegation Signer (RFC 4034 section 5).
@@ -28,12 +29,12 @@ pub enum Step {
     Forward(Box<Request>),
     /// The answer has external CNAME targets: resolve them through recursors, then call
     /// [`Responder::finish`].
-    Resolve(Box<Unfinished>),
+    Resolve(Box<PendingAnswer>),
 }
 
 /// A query that is waiting for external names to be resolved.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Unfinished {
+pub struct PendingAnswer {
     /// The client's query.
     pub request: Request,
     /// Lowercase names to resolve, which become the keys of [`Resolved`].
@@ -42,7 +43,7 @@ pub struct Unfinished {
     pub kind: RecordType,
     /// Time and seed to finish with. A different seed would select other instances than those whose
     /// names were resolved.
-    pub moment: Moment,
+    pub context: AnswerContext,
 }
 
 /// Answers DNS packets from a zone configuration and the catalog.
@@ -50,40 +51,40 @@ pub struct Unfinished {
 pub struct Responder<'a> {
     zone: &'a Zone,
     source: &'a dyn Source,
-    execute: &'a Execute<'a>,
-    moment: Moment,
+    execute: &'a ExecuteQuery<'a>,
+    context: AnswerContext,
     /// Set to `false` by the read callback if the agent's ACL token cannot be resolved.
-    is_known: Option<&'a Cell<bool>>,
+    token_is_valid: Option<&'a Cell<bool>>,
 }
 
 impl std::fmt::Debug for Responder<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Responder").field("moment", &self.moment).finish_non_exhaustive()
+        f.debug_struct("Responder").field("moment", &self.context).finish_non_exhaustive()
     }
 }
 
 impl<'a> Responder<'a> {
     /// A responder without prepared queries.
-    pub fn new(zone: &'a Zone, source: &'a dyn Source, moment: Moment) -> Self {
-        Self { zone, source, execute: &|_| None, moment, is_known: None }
+    pub fn new(zone: &'a Zone, source: &'a dyn Source, context: AnswerContext) -> Self {
+        Self { zone, source, execute: &|_| None, context, token_is_valid: None }
     }
 
     /// Enables prepared query lookups.
     #[must_use]
-    pub const fn executing(self, execute: &'a Execute<'a>) -> Self {
+    pub const fn with_prepared_queries(self, execute: &'a ExecuteQuery<'a>) -> Self {
         Self { execute, ..self }
     }
 
     /// Replies with SERVFAIL instead of NXDOMAIN if the source sets this flag to `false`.
     #[must_use]
-    pub const fn failing_unless(self, is_known: &'a Cell<bool>) -> Self {
-        Self { is_known: Some(is_known), ..self }
+    pub const fn servfail_unless(self, token_is_valid: &'a Cell<bool>) -> Self {
+        Self { token_is_valid: Some(token_is_valid), ..self }
     }
 
     /// Handles one packet and returns the next step.
     pub fn respond(&self, packet: &[u8], transport: Transport) -> Step {
         match codec::decode(packet) {
-            Ok(request) => self.first(request, transport),
+            Ok(request) => self.first_pass(request, transport),
             Err(rejected) => match codec::encode_rejection(rejected) {
                 Some(reply) => Step::Reply(reply.to_vec()),
                 None => Step::Ignore,
@@ -100,54 +101,71 @@ impl<'a> Responder<'a> {
         transport: Transport,
     ) -> Option<Vec<u8>> {
         let draft = match self.zone.owner(&request.name) {
-            Owner::Zone { labels, spelled, zone } => {
-                let question = question(request, &labels, &spelled, zone);
+            NameOwner::Zone { labels, spelled: client_zone, zone } => {
+                let question = question(request, &labels, &client_zone, zone);
                 self.answerer(request, Some(resolved)).answer(&question)
             }
-            Owner::Reverse(_) | Owner::Foreign => Draft::foreign(Rcode::ServFail),
+            NameOwner::Reverse(_) | NameOwner::External => {
+                Draft::non_authoritative(Rcode::ServFail)
+            }
         };
         self.fit(request, &draft, transport)
     }
 
-    fn first(&self, request: Request, transport: Transport) -> Step {
+    fn first_pass(&self, request: Request, transport: Transport) -> Step {
         if request.edns.is_some_and(|edns| edns.version != 0) {
-            return self.reply(&request, &Draft::foreign(Rcode::BadVers), transport);
+            return self.reply(&request, &Draft::non_authoritative(Rcode::BadVers), transport);
         }
         // DS records belong to the parent zone (RFC 4035 section 3.1.4.1), which this server does
         // not serve.
-        if request.kind.number() == DS && self.zone.recurses() {
+        if request.kind.number() == DS && self.zone.has_recursors() {
             return Step::Forward(Box::new(request));
         }
         let draft = match self.zone.owner(&request.name) {
-            Owner::Foreign if self.zone.recurses() => return Step::Forward(Box::new(request)),
-            Owner::Foreign => Draft::foreign(Rcode::Refused),
-            _ if !matches!(request.class, CLASS_IN | CLASS_ANY) => Draft::foreign(Rcode::Refused),
-            Owner::Reverse(labels) => {
+            NameOwner::External if self.zone.has_recursors() => {
+                return Step::Forward(Box::new(request));
+            }
+            NameOwner::External => Draft::non_authoritative(Rcode::Refused),
+            _ if !matches!(request.class, CLASS_IN | CLASS_ANY) => {
+                Draft::non_authoritative(Rcode::Refused)
+            }
+            NameOwner::Reverse(labels) => {
                 let answerer = self.answerer(&request, None);
                 let ip = reverse::address(&labels);
                 match answerer.reverse(&request.name, request.kind, ip) {
                     Some(draft) => draft,
-                    None if self.zone.recurses() => return Step::Forward(Box::new(request)),
+                    None if self.zone.has_recursors() => return Step::Forward(Box::new(request)),
                     None => answerer.not_found(self.zone.domain()),
                 }
             }
-            Owner::Zone { labels, spelled, zone } => {
+            NameOwner::Zone { labels, spelled: client_zone, zone } => {
                 let answerer = self.answerer(&request, None);
-                let draft = answerer.answer(&question(&request, &labels, &spelled, zone));
+                let draft = answerer.answer(&question(&request, &labels, &client_zone, zone));
                 // NS and SOA are answered even without a valid token; only the server list is
                 // hidden.
-                let is_of_zone = matches!(request.kind, RecordType::Ns | RecordType::Soa);
-                if !is_of_zone && self.is_known.is_some_and(|is_known| !is_known.get()) {
-                    return self.reply(&request, &Draft::foreign(Rcode::ServFail), transport);
+                let is_zone_query = matches!(request.kind, RecordType::Ns | RecordType::Soa);
+                if !is_zone_query
+                    && self.token_is_valid.is_some_and(|token_is_valid| !token_is_valid.get())
+                {
+                    return self.reply(
+                        &request,
+                        &Draft::non_authoritative(Rcode::ServFail),
+                        transport,
+                    );
                 }
-                let names = answerer.missing.into_inner();
+                let names = answerer.unresolved.into_inner();
                 if !names.is_empty() {
                     let kind = match request.kind {
                         RecordType::Aaaa => RecordType::Aaaa,
                         _ => RecordType::A,
                     };
-                    let moment = self.moment;
-                    return Step::Resolve(Box::new(Unfinished { request, names, kind, moment }));
+                    let context = self.context;
+                    return Step::Resolve(Box::new(PendingAnswer {
+                        request,
+                        names,
+                        kind,
+                        context,
+                    }));
                 }
                 draft
             }
@@ -161,10 +179,10 @@ impl<'a> Responder<'a> {
             catalog: Catalog::new(self.source, self.zone.config.only_passing),
             execute: self.execute,
             subnet: request.edns.and_then(|edns| edns.subnet).map(|subnet| subnet.address),
-            moment: self.moment,
+            context: self.context,
             edns: request.edns.is_some(),
             resolved,
-            missing: RefCell::default(),
+            unresolved: RefCell::default(),
         }
     }
 
@@ -180,8 +198,15 @@ impl<'a> Responder<'a> {
 fn question<'q>(
     request: &'q Request,
     labels: &'q [&'q [u8]],
-    spelled: &'q DomainName,
+    client_zone: &'q DomainName,
     zone: &'q DomainName,
 ) -> Question<'q> {
-    Question { name: &request.name, kind: request.kind, labels, spelled, zone, depth: MAX_DEPTH }
+    Question {
+        name: &request.name,
+        kind: request.kind,
+        labels,
+        spelled: client_zone,
+        zone,
+        depth: MAX_CNAME_DEPTH,
+    }
 }

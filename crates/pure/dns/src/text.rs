@@ -3,19 +3,21 @@
 use model::Node;
 
 /// Prefix of metadata keys whose value is used verbatim.
-const RAW: &str = "rfc1035-";
+const RAW_PREFIX: &str = "rfc1035-";
 
 /// Returns one TXT string per metadata pair, in key order.
-pub(crate) fn of_node(node: &Node) -> impl Iterator<Item = String> {
+pub(crate) fn node_txt(node: &Node) -> impl Iterator<Item = String> {
     node.meta.iter().map(|(key, value)| {
-        let raw = key.get(..RAW.len()).is_some_and(|prefix| prefix.eq_ignore_ascii_case(RAW));
-        if raw { value.to_string() } else { pair(key, value) }
+        let raw = key
+            .get(..RAW_PREFIX.len())
+            .is_some_and(|prefix| prefix.eq_ignore_ascii_case(RAW_PREFIX));
+        if raw { value.to_string() } else { encode_pair(key, value) }
     })
 }
 
 /// Formats `key=value`. In the key, a backtick escapes `=`, backticks, and leading or trailing
 /// spaces; in the value, only backticks.
-fn pair(key: &str, value: &str) -> String {
+fn encode_pair(key: &str, value: &str) -> String {
     let inner = key.trim_matches(' ');
     let leading = key.len() - key.trim_start_matches(' ').len();
     let trailing = key.len() - leading - inner.len();
@@ -36,17 +38,17 @@ mod tests {
     /// The examples of RFC 1464 section 2.
     #[test]
     fn keys_are_quoted() {
-        assert_eq!(pair("color", "blue"), "color=blue");
-        assert_eq!(pair("equation", "a=4"), "equation=a=4");
-        assert_eq!(pair("a=a", "true"), "a`=a=true");
-        assert_eq!(pair("a\\=a", "false"), "a\\`=a=false");
-        assert_eq!(pair("=", "\\="), "`==\\=");
-        assert_eq!(pair("string", "\"Cat\""), "string=\"Cat\"");
-        assert_eq!(pair("string2", "`abc`"), "string2=``abc``");
-        assert_eq!(pair("novalue", ""), "novalue=");
-        assert_eq!(pair("a b", "c d"), "a b=c d");
-        assert_eq!(pair("abc ", "123 "), "abc` =123 ");
-        assert_eq!(pair("  x", ""), "` ` x=");
-        assert_eq!(pair("  ", "y"), "` ` =y");
+        assert_eq!(encode_pair("color", "blue"), "color=blue");
+        assert_eq!(encode_pair("equation", "a=4"), "equation=a=4");
+        assert_eq!(encode_pair("a=a", "true"), "a`=a=true");
+        assert_eq!(encode_pair("a\\=a", "false"), "a\\`=a=false");
+        assert_eq!(encode_pair("=", "\\="), "`==\\=");
+        assert_eq!(encode_pair("string", "\"Cat\""), "string=\"Cat\"");
+        assert_eq!(encode_pair("string2", "`abc`"), "string2=``abc``");
+        assert_eq!(encode_pair("novalue", ""), "novalue=");
+        assert_eq!(encode_pair("a b", "c d"), "a b=c d");
+        assert_eq!(encode_pair("abc ", "123 "), "abc` =123 ");
+        assert_eq!(encode_pair("  x", ""), "` ` x=");
+        assert_eq!(encode_pair("  ", "y"), "` ` =y");
     }
 }

@@ -22,32 +22,32 @@ const MAX_UDP_ANSWERS: usize = 8;
 /// Maximum number of answer records over TCP.
 const MAX_TCP_ANSWERS: usize = 4_096;
 /// Maximum number of SRV records over TCP.
-const MAX_TCP_SERVICES: usize = 1_024;
+const MAX_TCP_SRV_ANSWERS: usize = 1_024;
 
 /// Size and record count limits of a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Bounds {
+struct Limits {
     bytes: usize,
     answers: usize,
     /// `true` if the size is measured uncompressed, because a forwarder may not compress.
-    plain: bool,
+    measure_uncompressed: bool,
 }
 
-impl Bounds {
+impl Limits {
     fn new(request: &Request, answers: usize, transport: Transport, config: &DnsConfig) -> Self {
         if transport == Transport::Tcp {
-            let most =
-                if request.kind == RecordType::Srv { MAX_TCP_SERVICES } else { MAX_TCP_ANSWERS };
-            return Self { bytes: MAX_TCP_SIZE, answers: most, plain: false };
+            let max =
+                if request.kind == RecordType::Srv { MAX_TCP_SRV_ANSWERS } else { MAX_TCP_ANSWERS };
+            return Self { bytes: MAX_TCP_SIZE, answers: max, measure_uncompressed: false };
         }
         let offered = request.edns.map_or(0, |edns| usize::from(edns.udp_size));
         let size = offered.clamp(MIN_UDP_SIZE, MAX_UDP_SIZE);
         let bytes = size - UDP_RESERVE;
         let limit = config.udp_answer_limit.min(MAX_UDP_ANSWERS);
         if size == MIN_UDP_SIZE && answers > limit {
-            Self { bytes, answers: limit, plain: true }
+            Self { bytes, answers: limit, measure_uncompressed: true }
         } else {
-            Self { bytes, answers, plain: false }
+            Self { bytes, answers, measure_uncompressed: false }
         }
     }
 }
@@ -66,31 +66,31 @@ pub(crate) fn fit(
     config: &DnsConfig,
 ) -> Option<Vec<u8>> {
     let count = draft.answers.iter().filter(|record| !is_alias(record)).count();
-    let bounds = Bounds::new(request, count, transport, config);
+    let limits = Limits::new(request, count, transport, config);
     let compression = if config.disable_compression { Compression::Off } else { Compression::On };
-    let fitter = Fitter { request, draft, config, compression, bounds };
+    let fitter = Fitter { request, draft, config, compression, limits };
     // Fast path: nearly all answers fit. `plain` is never set here, because it implies too many
     // answers.
-    if count <= bounds.answers {
-        let whole = encode(request, fitter.header(false), draft, compression);
-        if whole.as_ref().is_some_and(|bytes| bytes.len() <= bounds.bytes) {
-            return whole;
+    if count <= limits.answers {
+        let full = encode(request, fitter.header(false), draft, compression);
+        if full.as_ref().is_some_and(|bytes| bytes.len() <= limits.bytes) {
+            return full;
         }
     }
-    let best = fitter.most(count.min(bounds.answers));
-    let mut part = fitter.part(best);
-    if !fitter.fits(&part) {
-        part.additionals.clear();
+    let best = fitter.max_fitting(count.min(limits.answers));
+    let mut partial = fitter.truncated_to(best);
+    if !fitter.fits(&partial) {
+        partial.additionals.clear();
     }
-    if !fitter.fits(&part) {
-        part.authorities.clear();
+    if !fitter.fits(&partial) {
+        partial.authorities.clear();
     }
-    if !fitter.fits(&part) {
-        part.answers.clear();
+    if !fitter.fits(&partial) {
+        partial.answers.clear();
     }
-    let missing = part.answers.len() < draft.answers.len();
+    let missing = partial.answers.len() < draft.answers.len();
     let truncated = missing && (config.enable_truncate || transport == Transport::Tcp || best == 0);
-    encode(request, fitter.header(truncated), &part, compression)
+    encode(request, fitter.header(truncated), &partial, compression)
 }
 
 struct Fitter<'a> {
@@ -98,7 +98,7 @@ struct Fitter<'a> {
     draft: &'a Draft,
     config: &'a DnsConfig,
     compression: Compression,
-    bounds: Bounds,
+    limits: Limits,
 }
 
 impl Fitter<'_> {
@@ -107,52 +107,53 @@ impl Fitter<'_> {
     }
 
     fn fits(&self, draft: &Draft) -> bool {
-        let measured = if self.bounds.plain { Compression::Off } else { self.compression };
-        let bytes = encode(self.request, self.header(false), draft, measured);
-        bytes.is_some_and(|bytes| bytes.len() <= self.bounds.bytes)
+        let compression =
+            if self.limits.measure_uncompressed { Compression::Off } else { self.compression };
+        let bytes = encode(self.request, self.header(false), draft, compression);
+        bytes.is_some_and(|bytes| bytes.len() <= self.limits.bytes)
     }
 
     /// Returns the largest number of answers, up to `count`, that fits.
-    fn most(&self, count: usize) -> usize {
-        let (mut fitting, mut beyond) = (0, count + 1);
-        while beyond - fitting > 1 {
-            let middle = fitting + (beyond - fitting) / 2;
-            if self.fits(&self.part(middle)) {
+    fn max_fitting(&self, count: usize) -> usize {
+        let (mut fitting, mut too_many) = (0, count + 1);
+        while too_many - fitting > 1 {
+            let middle = fitting + (too_many - fitting) / 2;
+            if self.fits(&self.truncated_to(middle)) {
                 fitting = middle;
             } else {
-                beyond = middle;
+                too_many = middle;
             }
         }
         // One record without glue is better than none.
-        if fitting == 0 && count > 0 { self.alone() } else { fitting }
+        if fitting == 0 && count > 0 { self.fits_without_glue() } else { fitting }
     }
 
     /// Returns 1 if the first answer fits without glue, otherwise 0.
-    fn alone(&self) -> usize {
-        let mut part = self.part(1);
-        part.additionals.clear();
-        usize::from(!part.answers.is_empty() && self.fits(&part))
+    fn fits_without_glue(&self) -> usize {
+        let mut partial = self.truncated_to(1);
+        partial.additionals.clear();
+        usize::from(!partial.answers.is_empty() && self.fits(&partial))
     }
 
     /// Returns a draft with all CNAMEs, the first `count` other answers, and their glue.
-    fn part(&self, count: usize) -> Draft {
-        let mut left = count;
-        let mut is_kept = |record: &&Record| {
-            let has_room = is_alias(record) || left > 0;
-            left -= usize::from(!is_alias(record) && left > 0);
-            has_room
+    fn truncated_to(&self, count: usize) -> Draft {
+        let mut remaining = count;
+        let mut should_keep = |record: &&Record| {
+            let keep = is_alias(record) || remaining > 0;
+            remaining -= usize::from(!is_alias(record) && remaining > 0);
+            keep
         };
         let answers: Vec<Record> =
-            self.draft.answers.iter().filter(&mut is_kept).cloned().collect();
+            self.draft.answers.iter().filter(&mut should_keep).cloned().collect();
         let additionals = glue(&answers, &self.draft.additionals);
         // A negative answer needs its SOA; otherwise the authority section is optional.
         let authorities = match self.draft.answers.is_empty() {
             true => self.draft.authorities.clone(),
             false => Vec::new(),
         };
-        let Draft { rcode, authoritative, for_client, .. } = *self.draft;
+        let Draft { rcode, authoritative, client_specific, .. } = *self.draft;
         let hint = None;
-        Draft { rcode, authoritative, answers, authorities, additionals, for_client, hint }
+        Draft { rcode, authoritative, answers, authorities, additionals, client_specific, hint }
     }
 }
 
@@ -162,15 +163,15 @@ const fn is_alias(record: &Record) -> bool {
 
 /// Returns the address and CNAME records reachable from `answers`, in their original order.
 fn glue(answers: &[Record], additionals: &[Record]) -> Vec<Record> {
-    let mut wanted: BTreeSet<DomainName> =
+    let mut targets: BTreeSet<DomainName> =
         answers.iter().filter_map(|record| record.target()).map(|name| name.to_lower()).collect();
     // One pass suffices, because CNAMEs precede their targets.
-    let mut kept: Vec<Record> = Vec::new();
+    let mut glue_records: Vec<Record> = Vec::new();
     for record in additionals.iter().filter(|record| record.is_glue()) {
-        if wanted.contains(&record.name.to_lower()) {
-            wanted.extend(record.target().map(|name| name.to_lower()));
-            kept.push(record.clone());
+        if targets.contains(&record.name.to_lower()) {
+            targets.extend(record.target().map(|name| name.to_lower()));
+            glue_records.push(record.clone());
         }
     }
-    kept
+    glue_records
 }

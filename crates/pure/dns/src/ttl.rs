@@ -14,15 +14,15 @@ pub(crate) fn seconds(ttl: Duration) -> u32 {
 
 /// Returns a service's TTL from `dns_config.service_ttl`: an exact match, else the longest matching
 /// `prefix*`, else 0.
-pub(crate) fn of_service(config: &DnsConfig, service: &str) -> u32 {
-    let named = |pattern: &str| pattern.eq_ignore_ascii_case(service);
-    if let Some((_, ttl)) = config.service_ttl.iter().find(|(pattern, _)| named(pattern)) {
+pub(crate) fn service_ttl(config: &DnsConfig, service: &str) -> u32 {
+    let is_exact = |pattern: &str| pattern.eq_ignore_ascii_case(service);
+    if let Some((_, ttl)) = config.service_ttl.iter().find(|(pattern, _)| is_exact(pattern)) {
         return seconds(*ttl);
     }
     let prefixes = config.service_ttl.iter().filter_map(|(pattern, ttl)| {
         let prefix = pattern.strip_suffix('*')?;
-        let begins = service.get(..prefix.len())?.eq_ignore_ascii_case(prefix);
-        begins.then_some((prefix.len(), *ttl))
+        let is_prefix = service.get(..prefix.len())?.eq_ignore_ascii_case(prefix);
+        is_prefix.then_some((prefix.len(), *ttl))
     });
     prefixes.max_by_key(|(length, _)| *length).map_or(0, |(_, ttl)| seconds(ttl))
 }

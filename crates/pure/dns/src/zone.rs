@@ -34,14 +34,14 @@ pub struct Zone {
 
 /// The zone that a name belongs to.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Owner<'n> {
+pub(crate) enum NameOwner<'n> {
     /// A served zone: the labels to its left, the zone in the client's case, and the zone as
     /// configured.
     Zone { labels: Vec<&'n [u8]>, spelled: DomainName, zone: &'n DomainName },
     /// A reverse lookup, with the labels to the left of `arpa`.
     Reverse(Vec<&'n [u8]>),
     /// Outside all served zones.
-    Foreign,
+    External,
 }
 
 impl Zone {
@@ -79,21 +79,21 @@ impl Zone {
     }
 
     /// Classifies a name. If it is in several zones, the longest wins.
-    pub(crate) fn owner<'n>(&'n self, name: &'n DomainName) -> Owner<'n> {
-        let ours = std::iter::once(&self.domain)
+    pub(crate) fn owner<'n>(&'n self, name: &'n DomainName) -> NameOwner<'n> {
+        let served = std::iter::once(&self.domain)
             .chain(&self.alt_domain)
             .filter_map(|zone| {
-                name.split_zone(zone).map(|(labels, spelled)| (zone, labels, spelled))
+                name.split_zone(zone).map(|(labels, client_zone)| (zone, labels, client_zone))
             })
             .max_by_key(|(zone, ..)| zone.wire_len());
-        match (ours, name.split_zone(&self.arpa)) {
-            (Some((zone, labels, spelled)), reverse)
+        match (served, name.split_zone(&self.arpa)) {
+            (Some((zone, labels, client_zone)), reverse)
                 if reverse.is_none() || zone.wire_len() >= self.arpa.wire_len() =>
             {
-                Owner::Zone { labels, spelled, zone }
+                NameOwner::Zone { labels, spelled: client_zone, zone }
             }
-            (_, Some((labels, _))) => Owner::Reverse(labels),
-            _ => Owner::Foreign,
+            (_, Some((labels, _))) => NameOwner::Reverse(labels),
+            _ => NameOwner::External,
         }
     }
 
@@ -102,7 +102,7 @@ impl Zone {
     }
 
     /// Returns `true` if recursors are configured.
-    pub(crate) fn recurses(&self) -> bool {
+    pub(crate) fn has_recursors(&self) -> bool {
         !self.config.recursors.is_empty()
     }
 

@@ -39,25 +39,25 @@ pub struct Decision {
 /// destination service.
 pub fn authorize(rules: &[Rule], uri: &str, trust: &Trust, default: DefaultPolicy) -> Decision {
     match trust.callers(uri) {
-        Ok(names) => by_any(rules, &names, default),
-        Err(stranger) => Decision { allowed: false, reason: stranger.to_string(), rule: None },
+        Ok(names) => decide_any(rules, &names, default),
+        Err(error) => Decision { allowed: false, reason: error.to_string(), rule: None },
     }
 }
 
 /// Authorizes a caller identified by name.
 pub fn decide(rules: &[Rule], caller: &Caller, default: DefaultPolicy) -> Decision {
-    by_any(rules, std::slice::from_ref(caller), default)
+    decide_any(rules, std::slice::from_ref(caller), default)
 }
 
 /// Authorizes a caller that has several names. The first rule that matches any of them decides.
-fn by_any(rules: &[Rule], names: &[Caller], default: DefaultPolicy) -> Decision {
-    let is_meant = |rule: &Rule| names.iter().any(|caller| rule.is_from(caller));
-    if let Some(at) = rules.iter().position(is_meant) {
-        let rule = &rules[at];
-        return Decision { allowed: rule.allows(), reason: matched(rule), rule: Some(at) };
+fn decide_any(rules: &[Rule], names: &[Caller], default: DefaultPolicy) -> Decision {
+    let matches_caller = |rule: &Rule| names.iter().any(|caller| rule.is_from(caller));
+    if let Some(index) = rules.iter().position(matches_caller) {
+        let rule = &rules[index];
+        return Decision { allowed: rule.allows(), reason: match_reason(rule), rule: Some(index) };
     }
-    let of_peer = names.iter().find(|caller| !caller.peer.is_empty());
-    let (allowed, reason) = match (default, of_peer) {
+    let peer_caller = names.iter().find(|caller| !caller.peer.is_empty());
+    let (allowed, reason) = match (default, peer_caller) {
         (DefaultPolicy::Set(allows), _) => (allows, "Default intention policy".into()),
         (DefaultPolicy::Implied(_), Some(Caller { peer, service })) => {
             (false, format!("No intention speaks of {:?} at peer {peer:?}", service.name))
@@ -69,7 +69,7 @@ fn by_any(rules: &[Rule], names: &[Caller], default: DefaultPolicy) -> Decision 
     Decision { allowed, reason, rule: None }
 }
 
-fn matched(rule: &Rule) -> String {
+fn match_reason(rule: &Rule) -> String {
     let layer = if rule.source.permissions.is_empty() { "L4" } else { "L7" };
     format!("Matched {layer} intention: {rule}")
 }

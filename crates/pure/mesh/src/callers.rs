@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use model::{
-    acl::{Access::Read, Required, Resource, Right},
+    acl::{Access::Read, Permission, Required, Resource},
     intention::{Caller, Service},
 };
 use serde::{Deserialize, Serialize};
@@ -22,16 +22,16 @@ use crate::{
 /// The intentions and trust bundles that govern connections to one service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub struct Callers {
+pub struct InboundPolicy {
     /// Intentions for the service, in precedence order.
     pub rules: Vec<Rule>,
     /// Trusted CA roots; `None` until the cluster has a CA.
     pub trust: Option<Trust>,
 }
 
-impl Callers {
+impl InboundPolicy {
     /// Reads the current intentions and trust bundles for `service`.
-    pub fn of(reader: &Reader<'_>, service: &Service) -> Self {
+    pub fn read(reader: &Reader<'_>, service: &Service) -> Self {
         Self { rules: rules_for(reader, service), trust: trust_for(reader, service) }
     }
 
@@ -47,8 +47,9 @@ impl Callers {
     /// denied regardless of intentions, because the proxies do not trust that peer's certificates.
     pub fn decide(&self, caller: &Caller, default: DefaultPolicy) -> Decision {
         let peer = &caller.peer;
-        let sees = |trust: &Trust| trust.callers.iter().any(|one| one.eq_ignore_ascii_case(peer));
-        if peer.is_empty() || self.trust.as_ref().is_some_and(sees) {
+        let is_exported =
+            |trust: &Trust| trust.callers.iter().any(|name| name.eq_ignore_ascii_case(peer));
+        if peer.is_empty() || self.trust.as_ref().is_some_and(is_exported) {
             return decide(&self.rules, caller, default);
         }
         denied(format!(
@@ -58,7 +59,7 @@ impl Callers {
     }
 }
 
-/// Reads the [`Callers`] of a service.
+/// Reads the [`InboundPolicy`] of a service.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct CallersQuery {
     /// The destination of the calls.
@@ -66,14 +67,14 @@ pub struct CallersQuery {
 }
 
 impl Query for CallersQuery {
-    type Output = Arc<Callers>;
+    type Output = Arc<InboundPolicy>;
 
     fn run(&self, reader: &Reader<'_>, _: &dyn LeaderView) -> Self::Output {
-        Arc::new(Callers::of(reader, &self.service))
+        Arc::new(InboundPolicy::read(reader, &self.service))
     }
 
     fn required_permissions(&self, _: KeyListPolicy) -> Required {
-        Right::to(Resource::Service, Read, &self.service.tenancy, &self.service.name)
+        Permission::named(Resource::Service, Read, &self.service.tenancy, &self.service.name)
     }
 
     fn is_filtered(&self) -> bool {

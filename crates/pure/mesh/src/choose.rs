@@ -2,28 +2,29 @@
 
 use crate::plan::{Endpoint, Upstream};
 
-/// Picks a `usable` endpoint with probability proportional to its weight. `chance` must be a fresh
+/// Picks a `usable` endpoint with probability proportional to its weight. `random` must be a fresh
 /// random number for each connection.
 ///
 /// Returns the index of the endpoint's group in the upstream and the endpoint, or `None` if none is
 /// usable.
 pub fn choose(
     upstream: &Upstream,
-    chance: u64,
+    random: u64,
     usable: impl Fn(&Endpoint) -> bool,
 ) -> Option<(usize, &Endpoint)> {
     let all = || {
         let callees = upstream.callees.iter().enumerate();
-        let pairs = callees.flat_map(|(at, callee)| callee.endpoints.iter().map(move |e| (at, e)));
+        let pairs =
+            callees.flat_map(|(index, callee)| callee.endpoints.iter().map(move |e| (index, e)));
         pairs.filter(|(_, endpoint)| usable(endpoint))
     };
     let sum: u64 = all().map(|(_, endpoint)| u64::from(endpoint.weight)).sum();
-    let mut left = chance.checked_rem(sum)?;
+    let mut remaining = random.checked_rem(sum)?;
     all().find(|(_, endpoint)| {
         let weight = u64::from(endpoint.weight);
-        let is_here = left < weight;
-        left = left.saturating_sub(weight);
-        is_here
+        let is_selected = remaining < weight;
+        remaining = remaining.saturating_sub(weight);
+        is_selected
     })
 }
 
@@ -31,8 +32,8 @@ pub fn choose(
 mod tests {
     use super::*;
     use crate::{
-        plan::Callee,
-        sidecar::{Listen, Wanted},
+        plan::EndpointGroup,
+        sidecar::{Listen, UpstreamSpec},
     };
 
     fn upstream(weights: &[u16]) -> Upstream {
@@ -42,10 +43,10 @@ mod tests {
             weight: *weight,
         };
         let listen = Listen { address: "127.0.0.1".into(), port: 1 };
-        let callee = |endpoints| Callee { sni: "x".into(), ids: Vec::new(), endpoints };
+        let callee = |endpoints| EndpointGroup { sni: "x".into(), ids: Vec::new(), endpoints };
         let (first, second) = weights.split_at(weights.len() / 2);
         Upstream {
-            wanted: Wanted::plain("db", listen),
+            spec: UpstreamSpec::plain("db", listen),
             callees: vec![
                 callee((0..).zip(first).map(endpoint).collect()),
                 callee((100..).zip(second).map(endpoint).collect()),
@@ -57,7 +58,7 @@ mod tests {
     #[test]
     fn picks_endpoints_in_proportion_to_weight() {
         let upstream = upstream(&[1, 2, 3, 4]);
-        let chosen = |chance| choose(&upstream, chance, |_| true).unwrap().1.port;
+        let chosen = |random| choose(&upstream, random, |_| true).unwrap().1.port;
         let ports: Vec<u16> = (20..30).map(chosen).collect();
         assert_eq!(ports, [0, 1, 1, 100, 100, 100, 101, 101, 101, 101]);
     }
@@ -65,8 +66,8 @@ mod tests {
     #[test]
     fn picks_only_usable_endpoints() {
         let upstream = upstream(&[1, 2, 3, 4]);
-        for chance in [0, 7, u64::MAX] {
-            let found = choose(&upstream, chance, |endpoint| endpoint.port == 100).unwrap();
+        for random in [0, 7, u64::MAX] {
+            let found = choose(&upstream, random, |endpoint| endpoint.port == 100).unwrap();
             assert_eq!(found.1.port, 100);
         }
         assert_eq!(choose(&upstream, 7, |_| false), None);

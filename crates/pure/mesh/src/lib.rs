@@ -36,10 +36,10 @@ mod read;
 mod callers;
 
 pub use authorize::{Decision, DefaultPolicy, authorize, decide};
-pub use callers::{Callers, CallersQuery};
+pub use callers::{CallersQuery, InboundPolicy};
 pub use choose::choose;
-pub use plan::{Callee, Endpoint, Inbound, Obstacle, Plan, Upstream};
-pub use read::{NoPlan, Question, Who, plan, rules_for, trust_for};
+pub use plan::{Endpoint, EndpointGroup, Inbound, Plan, Upstream, UpstreamError};
+pub use read::{PlanError, PlanQuery, ProxyRef, plan, rules_for, trust_for};
 pub use rule::{Rule, rules};
-pub use sidecar::{Application, Bind, Listen, Sidecar, Wanted};
-pub use trust::{Stranger, Trust};
+pub use sidecar::{Application, Bind, Listen, Sidecar, UpstreamSpec};
+pub use trust::{IdentityError, Trust};

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     authorize::{Decision, DefaultPolicy, authorize},
     rule::Rule,
-    sidecar::{Application, Listen, Wanted, to_follow},
+    sidecar::{Application, Listen, UpstreamSpec, plan_permissions},
     trust::Trust,
 };
 
@@ -35,7 +35,11 @@ impl Plan {
     /// Returns the ACL permissions required to read this plan, the same as for the equivalent
     /// [`Sidecar`](crate::Sidecar).
     pub fn requires(&self) -> Required {
-        to_follow(&self.tenancy, &self.service, self.upstreams.iter().map(|called| &called.wanted))
+        plan_permissions(
+            &self.tenancy,
+            &self.service,
+            self.upstreams.iter().map(|upstream| &upstream.spec),
+        )
     }
 }
 
@@ -62,19 +66,20 @@ pub struct Inbound {
 #[serde(rename_all = "PascalCase")]
 pub struct Upstream {
     /// The upstream's destination and local listener.
-    pub wanted: Wanted,
+    #[serde(rename = "Wanted")]
+    pub spec: UpstreamSpec,
     /// Healthy endpoints, grouped by identity.
-    pub callees: Vec<Callee>,
+    pub callees: Vec<EndpointGroup>,
     /// Reason that there are no endpoints.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub obstacle: Option<Obstacle>,
+    pub obstacle: Option<UpstreamError>,
 }
 
 /// Endpoints that share an SNI and the same identities. They are verified with the roots of
-/// `Wanted::peer`; see [`Trust::of_called`].
+/// `UpstreamSpec::peer`; see [`Trust::upstream_bundle`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub struct Callee {
+pub struct EndpointGroup {
     /// Server name to send in the TLS handshake.
     pub sni: Str,
     /// SPIFFE URIs, one of which must be in the server's certificate. Never empty.
@@ -97,7 +102,7 @@ pub struct Endpoint {
 /// Reason that an upstream has no usable endpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[serde(rename_all = "PascalCase")]
-pub enum Obstacle {
+pub enum UpstreamError {
     /// No prepared query has this name or ID.
     #[error("no prepared query matches this name: see GET /v1/query")]
     NoQuery,

@@ -11,10 +11,10 @@ use model::{
     acl::Required,
     catalog::{PeerMeta, TERMINATING_GATEWAY},
     connect::ServiceId,
-    intention::{Service, names},
+    intention::{Service, matches_name},
     peering::TrustBundle,
     prepared_query::NEAR_ADDRESS,
-    tenancy::covers,
+    tenancy::namespace_matches,
 };
 use serde::{Deserialize, Serialize};
 use state::{
@@ -25,17 +25,18 @@ use state::{
 use crate::{
     authorize::DefaultPolicy,
     identity::{service_sni, service_uri},
-    plan::{Callee, Endpoint, Inbound, Obstacle, Plan, Upstream},
+    plan::{Endpoint, EndpointGroup, Inbound, Plan, Upstream, UpstreamError},
     rule::{Rule, rules},
-    sidecar::{Sidecar, Wanted, warnings},
+    sidecar::{Sidecar, UpstreamSpec, warnings},
     trust::Trust,
 };
 
 /// Query for a proxy's plan.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub struct Question {
-    pub who: Who,
+pub struct PlanQuery {
+    #[serde(rename = "Who")]
+    pub proxy: ProxyRef,
     /// Policy for connections that match no intention. It comes from the agent's configuration, not
     /// the store.
     pub default: DefaultPolicy,
@@ -44,7 +45,7 @@ pub struct Question {
 /// Identifies the proxy to build a plan for.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub enum Who {
+pub enum ProxyRef {
     /// A proxy that is, or will be, registered in the catalog.
     Registered {
         /// Partition and namespace of the proxy.
@@ -60,7 +61,7 @@ pub enum Who {
 
 /// Reason that no plan can be built yet. The reader is watching the rows that could change this.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum NoPlan {
+pub enum PlanError {
     /// No service has this ID, or it is not a proxy.
     #[error("no proxy {id:?} is registered at node {node:?}")]
     NoProxy { node: Str, id: Str },
@@ -72,18 +73,18 @@ pub enum NoPlan {
     Denied(Box<Sidecar>),
 }
 
-impl Query for Question {
-    type Output = Result<Plan, NoPlan>;
+impl Query for PlanQuery {
+    type Output = Result<Plan, PlanError>;
 
     fn run(&self, reader: &Reader<'_>, _: &dyn LeaderView) -> Self::Output {
         plan(reader, self)
     }
 
     fn required_permissions(&self, _: KeyListPolicy) -> Required {
-        match &self.who {
-            Who::Described(sidecar) => sidecar.requires(),
+        match &self.proxy {
+            ProxyRef::Described(sidecar) => sidecar.requires(),
             // The service is known only from the catalog, so `plan` checks the permissions.
-            Who::Registered { .. } => Required::Nothing,
+            ProxyRef::Registered { .. } => Required::Nothing,
         }
     }
 
@@ -106,31 +107,30 @@ impl Query for Question {
 ///
 /// # Errors
 /// Fails if the proxy is not registered, the cluster has no CA, or the token lacks permission.
-pub fn plan(reader: &Reader<'_>, question: &Question) -> Result<Plan, NoPlan> {
-    let (sidecar, warnings) = match &question.who {
-        Who::Described(sidecar) => (sidecar.clone(), Vec::new()),
-        Who::Registered { tenancy, node, id } => registered(reader, tenancy, node, id)
-            .ok_or_else(|| NoPlan::NoProxy { node: node.clone(), id: id.clone() })?,
+pub fn plan(reader: &Reader<'_>, query: &PlanQuery) -> Result<Plan, PlanError> {
+    let (sidecar, warnings) = match &query.proxy {
+        ProxyRef::Described(sidecar) => (sidecar.clone(), Vec::new()),
+        ProxyRef::Registered { tenancy, node, id } => registered(reader, tenancy, node, id)
+            .ok_or_else(|| PlanError::NoProxy { node: node.clone(), id: id.clone() })?,
     };
-    if reader.lack(&sidecar.requires()).is_some() {
-        return Err(NoPlan::Denied(Box::new(sidecar)));
+    if reader.missing_permission(&sidecar.requires()).is_some() {
+        return Err(PlanError::Denied(Box::new(sidecar)));
     }
     let Sidecar { service, tenancy, listen, upstreams, .. } = sidecar;
-    let own = Service { name: service.clone(), tenancy: tenancy.clone() };
+    let local = Service { name: service.clone(), tenancy: tenancy.clone() };
     let mut trust = match &listen {
-        Some(_) => trust_for(reader, &own),
-        None => own_trust(reader),
+        Some(_) => trust_for(reader, &local),
+        None => local_trust(reader),
     }
-    .ok_or(NoPlan::NoAuthority)?;
-    let upstreams =
-        upstreams.into_iter().map(|wanted| upstream(reader, wanted, &mut trust)).collect();
+    .ok_or(PlanError::NoAuthority)?;
+    let upstreams = upstreams.into_iter().map(|spec| upstream(reader, spec, &mut trust)).collect();
     let inbound = listen.map(|listen| Inbound {
         listen,
         application: sidecar.application,
         application_timeout: sidecar.application_timeout,
         handshake_timeout: sidecar.handshake_timeout,
-        rules: rules_for(reader, &own),
-        default: question.default,
+        rules: rules_for(reader, &local),
+        default: query.default,
     });
     Ok(Plan { service, tenancy, inbound, upstreams, trust, warnings })
 }
@@ -144,7 +144,7 @@ pub fn rules_for(reader: &Reader<'_>, service: &Service) -> Vec<Rule> {
 /// Returns the roots trusted for callers of `service`: the local ones and those of the peers that
 /// it is exported to. Returns `None` until the cluster has a CA.
 pub fn trust_for(reader: &Reader<'_>, service: &Service) -> Option<Trust> {
-    let mut trust = own_trust(reader)?;
+    let mut trust = local_trust(reader)?;
     let partition = &service.tenancy.partition;
     for peer in exported_to(reader, service) {
         if let Ok(bundle) = bundle(reader, partition, &peer)
@@ -167,17 +167,17 @@ fn registered(
 ) -> Option<(Sidecar, Vec<String>)> {
     let scope = Scope::local(&tenancy.partition);
     let (node, service) = reader.node_with_service(&scope, node, &tenancy.namespace, id)?;
-    Some((Sidecar::of(&node, &service)?, warnings(&service.proxy)))
+    Some((Sidecar::from_registration(&node, &service)?, warnings(&service.proxy)))
 }
 
-fn own_trust(reader: &Reader<'_>) -> Option<Trust> {
+fn local_trust(reader: &Reader<'_>) -> Option<Trust> {
     let roots = reader.query_unfiltered(&query::CaRootsGet)?;
-    let own = TrustBundle {
+    let local = TrustBundle {
         trust_domain: roots.trust_domain.into(),
         root_pems: roots.roots.into_iter().map(|root| root.root_cert).collect(),
         ..TrustBundle::default()
     };
-    Some(Trust { own: Arc::new(own), ..Trust::default() })
+    Some(Trust { local: Arc::new(local), ..Trust::default() })
 }
 
 fn entry(
@@ -198,53 +198,59 @@ fn exported_to(reader: &Reader<'_>, service: &Service) -> BTreeSet<Str> {
     let Some(ConfigEntry::ExportedServices(exports)) = found.as_deref() else {
         return BTreeSet::new();
     };
-    let means = |export: &&model::config_entry::ExportedService| {
-        covers(&export.namespace, namespace) && names(&export.name, name)
+    let covers_service = |export: &&model::config_entry::ExportedService| {
+        namespace_matches(&export.namespace, namespace) && matches_name(&export.name, name)
     };
-    let consumers = exports.services.iter().filter(means).flat_map(|export| &export.consumers);
+    let consumers =
+        exports.services.iter().filter(covers_service).flat_map(|export| &export.consumers);
     consumers.map(|consumer| consumer.peer.clone()).filter(|peer| !peer.is_empty()).collect()
 }
 
 /// Returns the trust bundle of a peering that is not deleted or terminated.
-fn bundle(reader: &Reader<'_>, partition: &Str, peer: &Str) -> Result<Arc<TrustBundle>, Obstacle> {
+fn bundle(
+    reader: &Reader<'_>,
+    partition: &Str,
+    peer: &Str,
+) -> Result<Arc<TrustBundle>, UpstreamError> {
     let query = query::PeeringGet { partition: partition.clone(), name: peer.clone() };
-    let Some(row) = reader.query_unfiltered(&query) else { return Err(Obstacle::NoPeer) };
+    let Some(row) = reader.query_unfiltered(&query) else { return Err(UpstreamError::NoPeer) };
     if !row.peering.state.is_live() {
-        return Err(Obstacle::NoPeer);
+        return Err(UpstreamError::NoPeer);
     }
     let query = query::TrustBundleGet { partition: partition.clone(), peer: peer.clone() };
-    reader.query_unfiltered(&query).ok_or(Obstacle::NoBundle)
+    reader.query_unfiltered(&query).ok_or(UpstreamError::NoBundle)
 }
 
-fn upstream(reader: &Reader<'_>, mut wanted: Wanted, trust: &mut Trust) -> Upstream {
-    let found = match wanted.is_query {
-        true => callees_of_query(reader, &mut wanted, trust),
-        false => callees_of_service(reader, &mut wanted, trust),
+fn upstream(reader: &Reader<'_>, mut spec: UpstreamSpec, trust: &mut Trust) -> Upstream {
+    let found = match spec.is_query {
+        true => callees_of_query(reader, &mut spec, trust),
+        false => callees_of_service(reader, &mut spec, trust),
     };
     match found {
-        Ok(callees) => Upstream { wanted, callees, obstacle: None },
-        Err(obstacle) => Upstream { wanted, callees: Vec::new(), obstacle: Some(obstacle) },
+        Ok(callees) => Upstream { spec, callees, obstacle: None },
+        Err(obstacle) => Upstream { spec, callees: Vec::new(), obstacle: Some(obstacle) },
     }
 }
 
 fn callees_of_service(
     reader: &Reader<'_>,
-    wanted: &mut Wanted,
+    spec: &mut UpstreamSpec,
     trust: &mut Trust,
-) -> Result<Vec<Callee>, Obstacle> {
-    trust_peer(reader, wanted, trust)?;
+) -> Result<Vec<EndpointGroup>, UpstreamError> {
+    trust_peer(reader, spec, trust)?;
     let query = ServiceQuery {
-        scope: Scope::peer(&wanted.tenancy.partition, &wanted.peer),
-        namespace: wanted.tenancy.namespace.clone(),
-        name: wanted.name.clone(),
+        scope: Scope::peer(&spec.tenancy.partition, &spec.peer),
+        namespace: spec.tenancy.namespace.clone(),
+        name: spec.name.clone(),
         connect: true,
         tags: Vec::new(),
     };
 
     let visible = reader.query(&query);
-    callees(&visible, wanted, trust).map_err(|obstacle| {
-        let is_filtered = reader.is_cut() && reader.query_unfiltered(&query).len() > visible.len();
-        if is_filtered { Obstacle::Hidden } else { obstacle }
+    callees(&visible, spec, trust).map_err(|obstacle| {
+        let is_filtered =
+            reader.filtered_by_acls() && reader.query_unfiltered(&query).len() > visible.len();
+        if is_filtered { UpstreamError::Hidden } else { obstacle }
     })
 }
 
@@ -252,12 +258,12 @@ fn callees_of_service(
 /// because its roots verify them.
 fn callees_of_query(
     reader: &Reader<'_>,
-    wanted: &mut Wanted,
+    spec: &mut UpstreamSpec,
     trust: &mut Trust,
-) -> Result<Vec<Callee>, Obstacle> {
+) -> Result<Vec<EndpointGroup>, UpstreamError> {
     let execution = Execution {
-        partition: wanted.tenancy.partition.clone(),
-        query: wanted.name.clone(),
+        partition: spec.tenancy.partition.clone(),
+        query: spec.name.clone(),
         limit: 0,
         connect: true,
         // Without an address this disables sorting. Plans are unordered and must not be woken by
@@ -268,66 +274,71 @@ fn callees_of_query(
         seed: 0,
     };
     // Stream status is not in the store, so peers are tried in the query's order.
-    let found = reader.execute(&execution, &|_| true).map_err(|_| Obstacle::NoQuery)?;
+    let found = reader.execute(&execution, &|_| true).map_err(|_| UpstreamError::NoQuery)?;
     if found.nodes.is_empty() {
         let unfiltered = || Reader::new(reader.store()).execute(&execution, &|_| true);
-        let is_hidden = reader.is_cut() && unfiltered().is_ok_and(|all| !all.nodes.is_empty());
-        return Err(if is_hidden { Obstacle::Hidden } else { Obstacle::EmptyQuery });
+        let is_hidden =
+            reader.filtered_by_acls() && unfiltered().is_ok_and(|all| !all.nodes.is_empty());
+        return Err(if is_hidden { UpstreamError::Hidden } else { UpstreamError::EmptyQuery });
     }
-    let mut target = Wanted {
+    let mut target = UpstreamSpec {
         name: found.service,
         tenancy: Tenancy { partition: found.scope.partition, namespace: found.namespace },
         peer: found.scope.peer,
-        ..wanted.clone()
+        ..spec.clone()
     };
     trust_peer(reader, &mut target, trust)?;
-    wanted.peer = target.peer.clone();
+    spec.peer = target.peer.clone();
     callees(&found.nodes, &target, trust)
 }
 
 /// Adds the roots of the upstream's peer, if it has one.
-fn trust_peer(reader: &Reader<'_>, wanted: &mut Wanted, trust: &mut Trust) -> Result<(), Obstacle> {
-    if wanted.peer.is_empty() {
+fn trust_peer(
+    reader: &Reader<'_>,
+    spec: &mut UpstreamSpec,
+    trust: &mut Trust,
+) -> Result<(), UpstreamError> {
+    if spec.peer.is_empty() {
         return Ok(());
     }
-    let bundle = bundle(reader, &wanted.tenancy.partition, &wanted.peer)?;
+    let bundle = bundle(reader, &spec.tenancy.partition, &spec.peer)?;
     // Normalize the peer name, which users may write in any case.
-    wanted.peer = bundle.peer_name.clone();
+    spec.peer = bundle.peer_name.clone();
     // A peer of the same name in another partition must not replace the roots that verify callers.
-    if **trust.peers.entry(wanted.peer.clone()).or_insert_with(|| Arc::clone(&bundle)) != *bundle {
-        return Err(Obstacle::NoPeer);
+    if **trust.peers.entry(spec.peer.clone()).or_insert_with(|| Arc::clone(&bundle)) != *bundle {
+        return Err(UpstreamError::NoPeer);
     }
-    trust.of_called(&wanted.peer).map(drop).ok_or(Obstacle::FalseBundle)
+    trust.upstream_bundle(&spec.peer).map(drop).ok_or(UpstreamError::FalseBundle)
 }
 
 fn callees(
     instances: &[CheckServiceNode],
-    wanted: &Wanted,
+    spec: &UpstreamSpec,
     trust: &Trust,
-) -> Result<Vec<Callee>, Obstacle> {
-    let trust_domain = &trust.own.trust_domain;
-    let mut seen = false;
+) -> Result<Vec<EndpointGroup>, UpstreamError> {
+    let trust_domain = &trust.local.trust_domain;
+    let mut has_identity = false;
     // Sorted, so that a change in row order does not change the plan.
-    let mut found: BTreeMap<(Str, Vec<Str>), BTreeSet<Endpoint>> = BTreeMap::new();
+    let mut groups: BTreeMap<(Str, Vec<Str>), BTreeSet<Endpoint>> = BTreeMap::new();
     for instance in instances {
-        let identity = match &*wanted.peer {
-            "" => of_ours(instance, wanted, trust_domain),
-            _ => instance.service.connect.peer_meta.as_ref().and_then(of_peers),
+        let identity = match &*spec.peer {
+            "" => local_identity(instance, spec, trust_domain),
+            _ => instance.service.connect.peer_meta.as_ref().and_then(imported_identity),
         };
         let Some(identity) = identity else { continue };
-        seen = true;
-        if let Some(endpoint) = endpoint(instance, wanted) {
-            found.entry(identity).or_default().insert(endpoint);
+        has_identity = true;
+        if let Some(endpoint) = endpoint(instance, spec) {
+            groups.entry(identity).or_default().insert(endpoint);
         }
     }
-    let is_elsewhere = wanted.peer.is_empty() && !instances.is_empty();
-    match (found.is_empty(), seen) {
-        (true, true) => Err(Obstacle::Unhealthy),
-        (true, false) if is_elsewhere => Err(Obstacle::OtherDatacenter),
-        (true, false) => Err(Obstacle::NoInstance),
-        (false, _) => Ok(found
+    let is_other_datacenter = spec.peer.is_empty() && !instances.is_empty();
+    match (groups.is_empty(), has_identity) {
+        (true, true) => Err(UpstreamError::Unhealthy),
+        (true, false) if is_other_datacenter => Err(UpstreamError::OtherDatacenter),
+        (true, false) => Err(UpstreamError::NoInstance),
+        (false, _) => Ok(groups
             .into_iter()
-            .map(|((sni, ids), endpoints)| Callee {
+            .map(|((sni, ids), endpoints)| EndpointGroup {
                 sni,
                 ids,
                 endpoints: endpoints.into_iter().collect(),
@@ -338,27 +349,27 @@ fn callees(
 
 /// Returns the SNI and SPIFFE ID of a local instance, or `None` if it is not in the requested
 /// datacenter.
-fn of_ours(
+fn local_identity(
     instance: &CheckServiceNode,
-    wanted: &Wanted,
+    spec: &UpstreamSpec,
     trust_domain: &Str,
 ) -> Option<(Str, Vec<Str>)> {
     let datacenter = &instance.node.datacenter;
-    if !wanted.datacenter.is_empty() && wanted.datacenter != *datacenter {
+    if !spec.datacenter.is_empty() && spec.datacenter != *datacenter {
         return None;
     }
     let service = &instance.service;
     // Use the name in the instance's certificate, which may differ in case from the upstream's.
     let name = match &*service.kind {
         // The gateway presents the certificate of each service behind it.
-        TERMINATING_GATEWAY => &wanted.name,
+        TERMINATING_GATEWAY => &spec.name,
         _ if service.connect.native => &service.service,
         _ => &service.proxy.destination_service_name,
     };
     let id = ServiceId {
         host: trust_domain.clone(),
-        partition: wanted.tenancy.partition.clone(),
-        namespace: wanted.tenancy.namespace.clone(),
+        partition: spec.tenancy.partition.clone(),
+        namespace: spec.tenancy.namespace.clone(),
         datacenter: datacenter.clone(),
         name: name.clone(),
     };
@@ -367,21 +378,21 @@ fn of_ours(
 
 /// Returns the SNI and SPIFFE IDs that the exporter sent for an imported instance. Returns `None`
 /// if either is missing, because the instance could not be verified.
-fn of_peers(meta: &PeerMeta) -> Option<(Str, Vec<Str>)> {
+fn imported_identity(meta: &PeerMeta) -> Option<(Str, Vec<Str>)> {
     let sni = meta.sni.first()?.clone();
     (!meta.spiffe_id.is_empty()).then(|| (sni, meta.spiffe_id.clone()))
 }
 
 /// Returns an instance's endpoint, or `None` if it is critical, has weight 0 or has no address.
 /// Imported instances prefer their WAN address.
-fn endpoint(instance: &CheckServiceNode, wanted: &Wanted) -> Option<Endpoint> {
-    let is_imported = !wanted.peer.is_empty();
+fn endpoint(instance: &CheckServiceNode, spec: &UpstreamSpec) -> Option<Endpoint> {
+    let is_imported = !spec.peer.is_empty();
     let CheckServiceNode { node, service, .. } = instance;
     let weight = match instance.status() {
         CheckStatus::Passing => service.weights.passing,
         CheckStatus::Warning => service.weights.warning,
         // A prepared query has already filtered by health, and may ignore the failing check.
-        _ if wanted.is_query => service.weights.passing,
+        _ if spec.is_query => service.weights.passing,
         CheckStatus::Critical | CheckStatus::Maintenance => 0,
     };
     let (address, port) = match service.tagged_addresses.get("wan").filter(|_| is_imported) {
@@ -394,6 +405,6 @@ fn endpoint(instance: &CheckServiceNode, wanted: &Wanted) -> Option<Endpoint> {
             (wan.unwrap_or(&node.address), service.port)
         }
     };
-    let is_there = weight != 0 && port != 0 && !address.is_empty();
-    is_there.then(|| Endpoint { address: address.clone(), port, weight })
+    let is_usable = weight != 0 && port != 0 && !address.is_empty();
+    is_usable.then(|| Endpoint { address: address.clone(), port, weight })
 }

@@ -5,7 +5,7 @@ use std::{cmp::Reverse, fmt};
 use model::{
     ConfigEntry, Str,
     config_entry::{Action, EntryTenancy, Source},
-    intention::{Caller, Service, names, sorted, unsorted},
+    intention::{Caller, Service, matches_name, sorted, unsorted},
 };
 use serde::{Deserialize, Serialize};
 
@@ -16,7 +16,8 @@ pub struct Rule {
     /// Destination service; `*` matches every service.
     pub destination: Str,
     /// Partition and namespace of the destination.
-    pub place: EntryTenancy,
+    #[serde(rename = "Place")]
+    pub tenancy: EntryTenancy,
     /// The source and its action or permissions.
     pub source: Source,
 }
@@ -26,19 +27,19 @@ pub fn rules<'e>(
     entries: impl IntoIterator<Item = &'e ConfigEntry>,
     destination: &Service,
 ) -> Vec<Rule> {
-    let mut about = sorted(unsorted(entries).filter(|one| one.is_to(destination)));
+    let mut intentions = sorted(unsorted(entries).filter(|intention| intention.is_to(destination)));
     // Names match case-insensitively, so among case variants of one source the deny must come
     // first.
-    about.sort_by_cached_key(|one| {
-        let Source { precedence, peer, name, .. } = one.source;
-        (Reverse(*precedence), peer.to_lowercase(), name.to_lowercase(), one.allows())
+    intentions.sort_by_cached_key(|intention| {
+        let Source { precedence, peer, name, .. } = intention.source;
+        (Reverse(*precedence), peer.to_lowercase(), name.to_lowercase(), intention.allows())
     });
-    about
+    intentions
         .into_iter()
-        .map(|one| Rule {
-            destination: one.entry.name.clone(),
-            place: one.entry.tenancy.clone(),
-            source: one.source.clone(),
+        .map(|intention| Rule {
+            destination: intention.entry.name.clone(),
+            tenancy: intention.entry.tenancy.clone(),
+            source: intention.source.clone(),
         })
         .collect()
 }
@@ -47,9 +48,11 @@ impl Rule {
     /// Returns `true` if the rule's source matches `caller`. A source without a peer matches only
     /// local services.
     pub fn is_from(&self, caller: &Caller) -> bool {
-        names(&self.source.name, &caller.service.name)
+        matches_name(&self.source.name, &caller.service.name)
             && self.source.peer.eq_ignore_ascii_case(&caller.peer)
-            && Caller::of(&self.source, &self.place).service.tenancy_fits(&caller.service)
+            && Caller::from_source(&self.source, &self.tenancy)
+                .service
+                .tenancy_matches(&caller.service)
     }
 
     /// Returns `true` if the rule allows connections. A rule with L7 permissions decides per
@@ -63,11 +66,11 @@ impl fmt::Display for Rule {
     /// Formats the rule as Consul does, prefixing a source in a peer with the peer's name.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Caller { peer, service: Service { name, tenancy } } =
-            Caller::of(&self.source, &self.place);
+            Caller::from_source(&self.source, &self.tenancy);
         if !peer.is_empty() {
             write!(f, "peer:{peer}/")?;
         }
-        let (namespace, destination) = (self.place.namespace(), &self.destination);
+        let (namespace, destination) = (self.tenancy.namespace(), &self.destination);
         write!(f, "{}/{name} => {namespace}/{destination} (", tenancy.namespace)?;
         if !self.source.legacy_id.is_empty() {
             write!(f, "ID: {}, ", self.source.legacy_id)?;

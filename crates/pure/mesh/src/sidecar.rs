@@ -6,7 +6,7 @@ use model::{
     Node, NodeService, Str, Tenancy,
     acl::{
         Access::{Read, Write},
-        Required, Resource, Right,
+        Permission, Required, Resource,
     },
     catalog::{ConnectProxy, Upstream},
 };
@@ -30,7 +30,7 @@ pub struct Sidecar {
     /// Timeout for the TLS handshake.
     pub handshake_timeout: Duration,
     /// Services that the application connects to through the proxy.
-    pub upstreams: Vec<Wanted>,
+    pub upstreams: Vec<UpstreamSpec>,
 }
 
 /// A TCP address to listen on.
@@ -67,7 +67,7 @@ pub enum Application {
 /// Configuration of one upstream: its destination and local listener.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub struct Wanted {
+pub struct UpstreamSpec {
     /// Name of the destination service or prepared query.
     pub name: Str,
     /// Partition and namespace of the destination. For a peer, the partition is the local one that
@@ -95,27 +95,27 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Permissions required to read the plan of a proxy, which contains its upstream endpoints.
 /// Imported endpoints require `service:write` on any service. The result of a prepared query is
 /// filtered instead, because its service is not known beforehand.
-pub(crate) fn to_follow<'w>(
+pub(crate) fn plan_permissions<'w>(
     tenancy: &Tenancy,
     service: &Str,
-    called: impl Iterator<Item = &'w Wanted>,
+    called: impl Iterator<Item = &'w UpstreamSpec>,
 ) -> Required {
-    let own = Right::to(Resource::Service, Write, tenancy, service);
+    let write = Permission::named(Resource::Service, Write, tenancy, service);
     let called = called.filter(|called| called.peer.is_empty() && !called.is_query);
-    let seen =
-        called.map(|called| Right::to(Resource::Service, Read, &called.tenancy, &called.name));
-    Required::All([own].into_iter().chain(seen).collect())
+    let reads = called
+        .map(|called| Permission::named(Resource::Service, Read, &called.tenancy, &called.name));
+    Required::All([write].into_iter().chain(reads).collect())
 }
 
 impl Sidecar {
     /// Returns the ACL permissions required to read this proxy's plan.
     pub fn requires(&self) -> Required {
-        to_follow(&self.tenancy, &self.service, self.upstreams.iter())
+        plan_permissions(&self.tenancy, &self.service, self.upstreams.iter())
     }
 
     /// Builds the configuration from a registered instance. Returns `None` unless it is a
     /// `connect-proxy`.
-    pub fn of(node: &Node, service: &NodeService) -> Option<Self> {
+    pub fn from_registration(node: &Node, service: &NodeService) -> Option<Self> {
         if &*service.kind != "connect-proxy" {
             return None;
         }
@@ -124,7 +124,7 @@ impl Sidecar {
         let ConnectProxy { destination_service_name, config, upstreams, .. } = &service.proxy;
         let any: Str = "0.0.0.0".into();
         let listen = Listen {
-            address: first(&[&text(config, "bind_address"), &service.address, &any]),
+            address: first_non_empty(&[&text(config, "bind_address"), &service.address, &any]),
             port: number(config, "bind_port").unwrap_or(service.port),
         };
         Some(Self {
@@ -133,13 +133,16 @@ impl Sidecar {
             application: application(&service.proxy),
             application_timeout: millis(config, "local_connect_timeout_ms", APPLICATION_TIMEOUT),
             handshake_timeout: millis(config, "handshake_timeout_ms", HANDSHAKE_TIMEOUT),
-            upstreams: upstreams.iter().filter_map(|one| Wanted::of(one, &tenancy)).collect(),
+            upstreams: upstreams
+                .iter()
+                .filter_map(|upstream| UpstreamSpec::from_upstream(upstream, &tenancy))
+                .collect(),
             tenancy,
         })
     }
 }
 
-impl Wanted {
+impl UpstreamSpec {
     /// Creates an upstream for a local service in the default partition and namespace.
     pub fn plain(name: &str, listen: Listen) -> Self {
         Self {
@@ -153,24 +156,30 @@ impl Wanted {
         }
     }
 
-    /// Converts a registered upstream of a service in `home`. Returns `None` if it has neither a
+    /// Converts a registered upstream of a service in `default_tenancy`. Returns `None` if it has neither a
     /// port nor a socket, which only transparent proxies allow.
-    fn of(upstream: &Upstream, home: &Tenancy) -> Option<Self> {
+    fn from_upstream(upstream: &Upstream, default_tenancy: &Tenancy) -> Option<Self> {
         let listen = match (upstream.local_bind_port, &upstream.local_bind_socket_path) {
             (0, path) if path.is_empty() => return None,
             (0, path) => {
                 Bind::Unix { path: path.clone(), mode: upstream.local_bind_socket_mode.clone() }
             }
             (port, _) => Bind::Tcp(Listen {
-                address: first(&[&upstream.local_bind_address, &"127.0.0.1".into()]),
+                address: first_non_empty(&[&upstream.local_bind_address, &"127.0.0.1".into()]),
                 port,
             }),
         };
         Some(Self {
             name: upstream.destination_name.clone(),
             tenancy: Tenancy {
-                partition: first(&[&upstream.destination_partition, &home.partition]),
-                namespace: first(&[&upstream.destination_namespace, &home.namespace]),
+                partition: first_non_empty(&[
+                    &upstream.destination_partition,
+                    &default_tenancy.partition,
+                ]),
+                namespace: first_non_empty(&[
+                    &upstream.destination_namespace,
+                    &default_tenancy.namespace,
+                ]),
             },
             peer: upstream.destination_peer.clone(),
             datacenter: upstream.datacenter.clone(),
@@ -193,13 +202,13 @@ impl fmt::Display for Listen {
 impl fmt::Display for Bind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Tcp(at) => at.fmt(f),
+            Self::Tcp(address) => address.fmt(f),
             Self::Unix { path, .. } => f.write_str(path),
         }
     }
 }
 
-impl fmt::Display for Wanted {
+impl fmt::Display for UpstreamSpec {
     /// Formats as `db` or `db at peer east`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.name)?;
@@ -210,7 +219,7 @@ impl fmt::Display for Wanted {
 impl fmt::Display for Application {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Tcp(at) => at.fmt(f),
+            Self::Tcp(address) => address.fmt(f),
             Self::Unix(path) => f.write_str(path),
         }
     }
@@ -237,15 +246,15 @@ fn application(proxy: &ConnectProxy) -> Application {
         return Application::Unix(proxy.local_service_socket_path.clone());
     }
     Application::Tcp(Listen {
-        address: first(&[&proxy.local_service_address, &"127.0.0.1".into()]),
+        address: first_non_empty(&[&proxy.local_service_address, &"127.0.0.1".into()]),
         port: proxy.local_service_port,
     })
 }
 
 /// Returns the first non-empty string, or an empty one.
-fn first(texts: &[&Str]) -> Str {
-    let said = texts.iter().find(|text| !text.is_empty()).or_else(|| texts.last());
-    said.map(|text| Str::clone(text)).unwrap_or_default()
+fn first_non_empty(texts: &[&Str]) -> Str {
+    let found = texts.iter().find(|text| !text.is_empty()).or_else(|| texts.last());
+    found.map(|text| Str::clone(text)).unwrap_or_default()
 }
 
 fn text(config: &Map<String, Value>, key: &str) -> Str {
@@ -259,7 +268,7 @@ fn number<N: TryFrom<u64>>(config: &Map<String, Value>, key: &str) -> Option<N> 
     N::try_from(number).ok()
 }
 
-/// Reads a duration in milliseconds, returning `usual` if it is absent or zero.
-fn millis(config: &Map<String, Value>, key: &str, usual: Duration) -> Duration {
-    number(config, key).filter(|millis| *millis != 0).map_or(usual, Duration::from_millis)
+/// Reads a duration in milliseconds, returning `default` if it is absent or zero.
+fn millis(config: &Map<String, Value>, key: &str, default: Duration) -> Duration {
+    number(config, key).filter(|millis| *millis != 0).map_or(default, Duration::from_millis)
 }

@@ -21,7 +21,8 @@ use serde::{Deserialize, Serialize};
 #[serde(rename_all = "PascalCase")]
 pub struct Trust {
     /// The local bundle. Its `PeerName` is empty.
-    pub own: Arc<TrustBundle>,
+    #[serde(rename = "Own")]
+    pub local: Arc<TrustBundle>,
     /// Peer bundles by local peer name.
     pub peers: BTreeMap<Str, Arc<TrustBundle>>,
     /// Peers whose services may connect: those that the service is exported to.
@@ -30,7 +31,7 @@ pub struct Trust {
 
 /// Reason that a certificate's URI does not identify a caller.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Stranger {
+pub enum IdentityError {
     /// The URI is invalid, or identifies an agent or a gateway.
     #[error("the certificate names no service")]
     NoService,
@@ -59,31 +60,32 @@ impl Trust {
     ///
     /// # Errors
     /// Fails if the URI is not a service identity, or if its trust domain is unknown or contested.
-    pub fn callers(&self, uri: &str) -> Result<Vec<Caller>, Stranger> {
+    pub fn callers(&self, uri: &str) -> Result<Vec<Caller>, IdentityError> {
         let Some(SpiffeId::Service(id)) = SpiffeId::parse(uri) else {
-            return Err(Stranger::NoService);
+            return Err(IdentityError::NoService);
         };
         let ServiceId { host, partition, namespace, name, .. } = id;
-        if self.is_ours(&host) {
+        if self.is_local(&host) {
             let service = Service { name, tenancy: Tenancy { partition, namespace } };
             return Ok(vec![Caller { peer: "".into(), service }]);
         }
-        let claims = self.claims_of(&host);
+        let claims = self.bundles_claiming(&host);
         if is_contested(&claims) {
             let peers = claims.iter().map(|bundle| bundle.peer_name.to_string()).collect();
-            return Err(Stranger::Contested { trust_domain: host, peers });
+            return Err(IdentityError::Contested { trust_domain: host, peers });
         }
         let service = Service { name, tenancy: Tenancy { partition: default_name(), namespace } };
-        let peerings =
-            claims.iter().filter(|bundle| partition.eq_ignore_ascii_case(exported(bundle)));
-        let named = |bundle: &&TrustBundle| Caller {
+        let peerings = claims
+            .iter()
+            .filter(|bundle| partition.eq_ignore_ascii_case(exported_partition(bundle)));
+        let to_caller = |bundle: &&TrustBundle| Caller {
             peer: bundle.peer_name.clone(),
             service: service.clone(),
         };
-        let names: Vec<Caller> = peerings.map(named).collect();
+        let names: Vec<Caller> = peerings.map(to_caller).collect();
         match names.is_empty() {
             false => Ok(names),
-            true => Err(Stranger::Unknown { trust_domain: host, partition }),
+            true => Err(IdentityError::Unknown { trust_domain: host, partition }),
         }
     }
 
@@ -92,19 +94,19 @@ impl Trust {
     /// These are the local bundle and those of the peers that may connect, except any that claim
     /// the local or a contested trust domain. Several peerings with the same remote partition yield
     /// one bundle with the roots common to all.
-    pub fn of_callers(&self) -> Vec<TrustBundle> {
-        let of_peers = self.may_call().filter(|bundle| {
-            !self.is_ours(&bundle.trust_domain)
-                && !is_contested(&self.claims_of(&bundle.trust_domain))
+    pub fn inbound_bundles(&self) -> Vec<TrustBundle> {
+        let peer_bundles = self.caller_bundles().filter(|bundle| {
+            !self.is_local(&bundle.trust_domain)
+                && !is_contested(&self.bundles_claiming(&bundle.trust_domain))
         });
-        let mut bundles = vec![TrustBundle::clone(&self.own)];
-        for bundle in of_peers {
-            let is_same = |known: &&mut TrustBundle| {
-                known.trust_domain.eq_ignore_ascii_case(&bundle.trust_domain)
-                    && exported(known).eq_ignore_ascii_case(exported(bundle))
+        let mut bundles = vec![TrustBundle::clone(&self.local)];
+        for bundle in peer_bundles {
+            let is_same = |existing: &&mut TrustBundle| {
+                existing.trust_domain.eq_ignore_ascii_case(&bundle.trust_domain)
+                    && exported_partition(existing).eq_ignore_ascii_case(exported_partition(bundle))
             };
             match bundles.iter_mut().skip(1).find(is_same) {
-                Some(known) => known.root_pems.retain(|root| bundle.root_pems.contains(root)),
+                Some(existing) => existing.root_pems.retain(|root| bundle.root_pems.contains(root)),
                 None => bundles.push(bundle.clone()),
             }
         }
@@ -113,28 +115,30 @@ impl Trust {
 
     /// Returns the bundle that verifies upstreams in `peer`, or the local one if `peer` is empty.
     /// Returns `None` if the peer has no bundle or claims the local trust domain.
-    pub fn of_called(&self, peer: &str) -> Option<&TrustBundle> {
+    pub fn upstream_bundle(&self, peer: &str) -> Option<&TrustBundle> {
         if peer.is_empty() {
-            return Some(&self.own);
+            return Some(&self.local);
         }
-        self.peers.get(peer).map(|bundle| &**bundle).filter(|b| !self.is_ours(&b.trust_domain))
+        self.peers.get(peer).map(|bundle| &**bundle).filter(|b| !self.is_local(&b.trust_domain))
     }
 
-    fn is_ours(&self, trust_domain: &str) -> bool {
-        self.own.trust_domain.eq_ignore_ascii_case(trust_domain)
+    fn is_local(&self, trust_domain: &str) -> bool {
+        self.local.trust_domain.eq_ignore_ascii_case(trust_domain)
     }
 
-    fn may_call(&self) -> impl Iterator<Item = &TrustBundle> {
+    fn caller_bundles(&self) -> impl Iterator<Item = &TrustBundle> {
         self.callers.iter().filter_map(|peer| self.peers.get(peer)).map(|bundle| &**bundle)
     }
 
-    fn claims_of(&self, trust_domain: &str) -> Vec<&TrustBundle> {
-        self.may_call().filter(|b| b.trust_domain.eq_ignore_ascii_case(trust_domain)).collect()
+    fn bundles_claiming(&self, trust_domain: &str) -> Vec<&TrustBundle> {
+        self.caller_bundles()
+            .filter(|b| b.trust_domain.eq_ignore_ascii_case(trust_domain))
+            .collect()
     }
 }
 
 /// Returns the peer's partition that its services are exported from.
-fn exported(bundle: &TrustBundle) -> &str {
+fn exported_partition(bundle: &TrustBundle) -> &str {
     if bundle.exported_partition.is_empty() { DEFAULT } else { &bundle.exported_partition }
 }
 
@@ -162,19 +166,19 @@ mod tests {
 
     fn trust(peers: &[Arc<TrustBundle>]) -> Trust {
         Trust {
-            own: bundle("", "home.consul", "", &["h"]),
+            local: bundle("", "home.consul", "", &["h"]),
             peers: peers.iter().map(|peer| (peer.peer_name.clone(), Arc::clone(peer))).collect(),
             callers: peers.iter().map(|peer| peer.peer_name.clone()).collect(),
         }
     }
 
-    fn peer_of(trust: &Trust, uri: &str) -> Result<String, Stranger> {
+    fn peer_of(trust: &Trust, uri: &str) -> Result<String, IdentityError> {
         let names = trust.callers(uri)?;
         Ok(names.iter().map(|caller| &*caller.peer).collect::<Vec<_>>().join(" "))
     }
 
     fn verified_by(trust: &Trust) -> Vec<String> {
-        trust.of_callers().into_iter().map(|bundle| bundle.peer_name.to_string()).collect()
+        trust.inbound_bundles().into_iter().map(|bundle| bundle.peer_name.to_string()).collect()
     }
 
     const HOME: &str = "spiffe://HOME.consul/ns/default/dc/dc1/svc/web";
@@ -186,7 +190,7 @@ mod tests {
         let trust = trust(&[bundle("liar", "Home.consul", "", &["l"])]);
         assert_eq!(peer_of(&trust, HOME).as_deref(), Ok(""));
         assert_eq!(verified_by(&trust), [""]);
-        assert_eq!(trust.of_called("liar"), None);
+        assert_eq!(trust.upstream_bundle("liar"), None);
     }
 
     #[test]
@@ -194,7 +198,7 @@ mod tests {
         for partition in ["", "team"] {
             let east = bundle("east", "east.consul", "", &["e"]);
             let trust = trust(&[east, bundle("liar", "east.consul", partition, &["l"])]);
-            assert!(matches!(peer_of(&trust, EAST), Err(Stranger::Contested { .. })));
+            assert!(matches!(peer_of(&trust, EAST), Err(IdentityError::Contested { .. })));
             assert_eq!(verified_by(&trust), [""]);
         }
     }
@@ -214,16 +218,16 @@ mod tests {
         let trust = trust(&[east, bundle("ost", "East.consul", "default", &["old", "liar's"])]);
         assert_eq!(peer_of(&trust, EAST).as_deref(), Ok("east ost"));
         assert_eq!(verified_by(&trust), ["", "east"]);
-        assert_eq!(trust.of_callers()[1].root_pems, ["old"], "only the roots common to both");
+        assert_eq!(trust.inbound_bundles()[1].root_pems, ["old"], "only the roots common to both");
     }
 
     #[test]
     fn rejects_callers_from_peer_without_export() {
         let mut trust = trust(&[bundle("east", "east.consul", "", &["e"])]);
-        assert!(matches!(peer_of(&trust, EAST_TEAM), Err(Stranger::Unknown { .. })));
+        assert!(matches!(peer_of(&trust, EAST_TEAM), Err(IdentityError::Unknown { .. })));
         trust.callers.clear();
-        assert!(matches!(peer_of(&trust, EAST), Err(Stranger::Unknown { .. })));
+        assert!(matches!(peer_of(&trust, EAST), Err(IdentityError::Unknown { .. })));
         assert_eq!(verified_by(&trust), [""]);
-        assert!(trust.of_called("east").is_some(), "its services may still be called");
+        assert!(trust.upstream_bundle("east").is_some(), "its services may still be called");
     }
 }

@@ -24,20 +24,22 @@ mod settings;
 
 pub use auth_method::{AuthMethod, MethodConfig};
 pub use authorization::{
-    ANONYMOUS, Access, Authorizer, DefaultPolicy, Lack, Level, Names, Required, Resource,
-    Rewritten, Right, Rules, RulesError,
+    ANONYMOUS, Access, Authorizer, DefaultPolicy, Level, MissingPermission, Names, Permission,
+    Required, Resource, RewrittenPolicy, Rules, RulesError,
 };
 pub use binding_rule::BindingRule;
 pub use builtin::{ANONYMOUS_ACCESSOR, ANONYMOUS_SECRET, builtin_policies};
 pub use digest::{ContentHash, fingerprint, hmac};
-pub use grants::{Grants, Holder, Link};
+pub use grants::{GrantOwner, Grants, Link};
 pub use identity::{NodeIdentity, ServiceIdentity};
-pub use name::{RESERVED_IDS, check_policy, is_identity, is_role, is_uuid};
+pub use name::{
+    RESERVED_ID_PREFIX, is_uuid, is_valid_identity_name, is_valid_role_name, validate_policy_name,
+};
 pub use policy::Policy;
 pub use role::Role;
 pub use settings::AclSettings;
 pub use template::{TEMPLATES, Template, TemplateVariables, TemplatedPolicy};
-pub use token::{MAX_TOKEN_NAME, REDACTED, SHORTEST_TOKEN_TTL, Token};
+pub use token::{MAX_TOKEN_NAME, MIN_TOKEN_TTL, REDACTED, Token};
 
 /// A validation error for an ACL object. The message follows Consul's wording, which clients match
 /// on.
@@ -47,7 +49,7 @@ pub struct InvalidObject(pub String);
 
 impl InvalidObject {
     /// Returns `Err` with the given reason.
-    pub fn because<T>(reason: impl Into<String>) -> Result<T, Self> {
+    pub fn err<T>(reason: impl Into<String>) -> Result<T, Self> {
         Err(Self(reason.into()))
     }
 }

@@ -29,13 +29,13 @@ mod service_health;
 pub use agent_proxy::{AgentProxy, AgentUpstream};
 pub use agent_service::{AgentConnect, AgentLocality, AgentService};
 pub use check_definition::CheckDefinition;
-pub use check_kind::{CheckInvalid, CheckKind};
+pub use check_kind::{CheckKind, InvalidCheck};
 pub use check_row::CheckRegistrationError;
 pub use content_hash::content_hash;
 pub use instance::PlannedCheck;
-pub use problems::Several;
-pub use row_id::RowId;
-pub use service_definition::{ConnectDefinition, ServiceDefinition, TypedWeights};
+pub use problems::MultiError;
+pub use row_id::ScopedId;
+pub use service_definition::{ConnectDefinition, RawWeights, ServiceDefinition};
 pub use service_health::{AgentCheck, AgentServiceHealth, aggregated_status};
 pub use service_rules::{
     DefinitionError, TaggedAddressError, validate_instance, validate_instance_meta,

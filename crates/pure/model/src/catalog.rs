@@ -11,7 +11,7 @@ mod meta;
 mod node;
 mod ports;
 mod proxy;
-mod proxy_reading;
+mod proxy_decode;
 mod proxy_settings;
 mod registration;
 mod reserved_check;
@@ -24,7 +24,7 @@ pub use check::{
     CheckStatus, HealthCheck, NODE_MAINTENANCE, SERF_HEALTH, SERVICE_MAINTENANCE_PREFIX,
 };
 pub use locality::Locality;
-pub use meta::{MetaError, validate_meta, validate_wanted_meta};
+pub use meta::{MetaError, validate_meta, validate_meta_filter};
 pub use node::Node;
 pub use ports::{PortsError, ServicePort, validate_ports};
 pub use proxy::{

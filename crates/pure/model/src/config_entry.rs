@@ -15,9 +15,9 @@
 mod kinds;
 mod newer_fields;
 mod reading;
-mod refusal;
 mod settings;
 mod unwritable;
+mod validation;
 
 mod envoy_extension;
 mod header_modifiers;
@@ -45,17 +45,17 @@ mod terminating_gateway;
 mod chain_budget;
 mod entries;
 mod entry_tenancy;
+mod export_warnings;
 mod hash;
 mod ignored;
-pub mod rights;
-mod silent_exports;
+pub mod permissions;
 mod status;
 mod warnings;
 
 use std::collections::BTreeMap;
 
 use serde_json::Value;
-use syntax::spelling::proposal;
+use syntax::spelling::suggestion_suffix;
 
 pub use api_gateway::{
     ApiGateway, ApiGatewayListener, ApiGatewayPolicy, ApiGatewayTls, GatewayJwt,
@@ -88,16 +88,14 @@ pub use mesh::{
 };
 pub use proxy_defaults::ProxyDefaults;
 pub use proxy_settings::ProxySettings;
-pub use refusal::InvalidEntry;
-pub(crate) use refusal::{refuse, refuse_all};
 pub use resource_reference::ResourceReference;
 pub use service_defaults::{
     Destination, InstanceRateLimits, PassiveHealthCheck, RateLimits, RouteRateLimits,
     ServiceDefaults, UpstreamConfiguration, UpstreamLimits, UpstreamSettings, is_http_like,
 };
 pub use service_intentions::{
-    Action, HeaderPermission, HttpPermission, JwtClaim, JwtProvider, JwtRequirement, Permission,
-    ServiceIntentions, Source,
+    Action, HeaderPermission, HttpPermission, IntentionPermission, JwtClaim, JwtProvider,
+    JwtRequirement, ServiceIntentions, Source,
 };
 pub use service_resolver::{
     CookieConfig, Failover, FailoverPolicy, FailoverTarget, HashPolicy, LeastRequestConfig,
@@ -112,10 +110,12 @@ pub use status::{Condition, Status};
 pub use tcp_route::{TcpRoute, TcpService};
 pub use terminating_gateway::{LinkedService, TerminatingGateway};
 pub use unwritable::UnwritableKind;
+pub use validation::InvalidEntry;
+pub(crate) use validation::{reject, reject_all};
 
 use syntax::decoder::{Fields, Problems, is_spelling_of, read_object};
 
-use crate::{Str, Tenancy, shown};
+use crate::{Str, Tenancy, sanitize_name};
 
 /// An error decoding a config entry.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -124,8 +124,8 @@ pub enum DecodeError {
     NoKind,
     /// `Kind` is not a string.
     #[error("Kind value in payload is not a string")]
-    KindIsNoText,
-    #[error("invalid config entry kind: {}{}{}", shown(.0), syntax::whitespace::note(.0), proposal(.0, known_kinds()))]
+    KindNotString,
+    #[error("invalid config entry kind: {}{}{}", sanitize_name(.0), syntax::whitespace::note(.0), suggestion_suffix(.0, known_kinds()))]
     UnknownKind(String),
     /// A kind introduced by a newer Consul release.
     #[error("config entries of kind {0:?} are not supported")]
@@ -156,20 +156,22 @@ impl ConfigEntry {
         let kind = object
             .and_then(|map| map.iter().find(|(key, _)| is_spelling_of(key, "Kind")))
             .ok_or(DecodeError::NoKind)?;
-        let kind = kind.1.as_str().ok_or(DecodeError::KindIsNoText)?;
-        let (mut problems, mut more) = (Vec::new(), Vec::new());
+        let kind = kind.1.as_str().ok_or(DecodeError::KindNotString)?;
+        let (mut problems, mut extra_problems) = (Vec::new(), Vec::new());
         if newer_fields::NEWER_KINDS.contains(&kind) {
             return Err(DecodeError::UnsupportedKind(kind.to_owned()));
         }
-        let value = newer_fields::without_newer_fields(kind, value, &mut more);
+        let value = newer_fields::without_newer_fields(kind, value, &mut extra_problems);
         let entry = read_object("", &value, &mut problems, |fields| {
             fields.ignore(&["Kind"]);
-            Self::read(kind, fields, &mut more).ok_or_else(|| match UnwritableKind::named(kind) {
-                Some(unwritable) => unwritable.into(),
-                None => DecodeError::UnknownKind(kind.to_owned()),
-            })
+            Self::read(kind, fields, &mut extra_problems).ok_or_else(
+                || match UnwritableKind::named(kind) {
+                    Some(unwritable) => unwritable.into(),
+                    None => DecodeError::UnknownKind(kind.to_owned()),
+                },
+            )
         })?;
-        problems.append(&mut more);
+        problems.append(&mut extra_problems);
         if problems.is_empty() { Ok(entry) } else { Err(Problems(problems).into()) }
     }
 
@@ -179,17 +181,17 @@ impl ConfigEntry {
     /// # Errors
     /// Returns Consul's message for the first violation, or a list of violations for some kinds.
     pub fn normalise(&mut self) -> Result<(), InvalidEntry> {
-        self.tenancy_mut().fill();
+        self.tenancy_mut().fill_defaults();
         self.normalise_kind()
     }
 
     /// Assigns the request's tenancy. Partition-wide kinds go in the partition's default namespace.
     pub fn set_tenancy(&mut self, tenancy: &Tenancy) {
-        let place = match Self::is_shared_kind(self.kind()) {
-            true => EntryTenancy::of(&Tenancy::of_partition(&tenancy.partition)),
-            false => EntryTenancy::of(tenancy),
+        let entry_tenancy = match Self::is_shared_kind(self.kind()) {
+            true => EntryTenancy::from_tenancy(&Tenancy::of_partition(&tenancy.partition)),
+            false => EntryTenancy::from_tenancy(tenancy),
         };
-        *self.tenancy_mut() = place;
+        *self.tenancy_mut() = entry_tenancy;
     }
 }
 

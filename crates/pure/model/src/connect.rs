@@ -9,7 +9,9 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-pub use ca_settings::{CA_STATE, CaKeyKind, CaSettings, CaSettingsError, KEPT_KEY, SigningLimit};
+pub use ca_settings::{
+    CA_STATE, CaKeyKind, CaSettings, CaSettingsError, KEY_PLACEHOLDER, SigningLimit,
+};
 pub use server_name::{peered_sni, service_sni};
 pub use spiffe_id::{ServiceId, SpiffeId};
 

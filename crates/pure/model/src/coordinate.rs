@@ -95,8 +95,8 @@ impl Coordinate {
     /// Returns the estimated round-trip time, in seconds.
     pub fn distance_to(&self, other: &Self) -> f64 {
         let square = |(a, b): (&f64, &f64)| (a - b) * (a - b);
-        let apart = self.vec.iter().zip(&other.vec).map(square).sum::<f64>().sqrt();
-        let raw = apart + self.height + other.height;
+        let euclidean = self.vec.iter().zip(&other.vec).map(square).sum::<f64>().sqrt();
+        let raw = euclidean + self.height + other.height;
         let adjusted = raw + self.adjustment + other.adjustment;
         if adjusted > 0.0 { adjusted } else { raw }
     }
@@ -127,9 +127,9 @@ impl Distances {
         for row in all {
             nodes.entry(row.node.to_lowercase()).or_default().insert(&row.segment, &row.coord);
         }
-        let own = nodes.get(&from.to_lowercase())?;
+        let origin = nodes.get(&from.to_lowercase())?;
         let distance = |(name, other): (&String, &BTreeMap<&str, &Coordinate>)| {
-            let (one, other) = in_one_segment(own, other)?;
+            let (one, other) = in_common_segment(origin, other)?;
             Some((name.clone(), one.distance_to(other)))
         };
         Some(Self(nodes.iter().filter_map(distance).collect()))
@@ -150,15 +150,15 @@ impl Distances {
 
 /// Returns the coordinates of two nodes in a common segment. Clients are in one segment and servers
 /// are in all.
-fn in_one_segment<'c>(
+fn in_common_segment<'c>(
     one: &BTreeMap<&str, &'c Coordinate>,
     other: &BTreeMap<&str, &'c Coordinate>,
 ) -> Option<(&'c Coordinate, &'c Coordinate)> {
-    let only = |set: &BTreeMap<&'_ str, &'c Coordinate>| match set.len() {
+    let sole_segment = |set: &BTreeMap<&'_ str, &'c Coordinate>| match set.len() {
         1 => set.keys().next().map(|segment| (*segment).to_owned()),
         _ => None,
     };
-    let segment = only(other).or_else(|| only(one)).unwrap_or_default();
+    let segment = sole_segment(other).or_else(|| sole_segment(one)).unwrap_or_default();
     Some((*one.get(&*segment)?, *other.get(&*segment)?))
 }
 
@@ -166,18 +166,18 @@ fn in_one_segment<'c>(
 mod tests {
     use super::*;
 
-    fn at(place: f64) -> Coordinate {
+    fn at(position: f64) -> Coordinate {
         let mut coordinate = Coordinate { height: 0.0, ..Coordinate::default() };
-        coordinate.vec[0] = place;
+        coordinate.vec[0] = position;
         coordinate
     }
 
-    fn node(name: &str, segment: &str, place: f64) -> Arc<NodeCoordinate> {
+    fn node(name: &str, segment: &str, position: f64) -> Arc<NodeCoordinate> {
         Arc::new(NodeCoordinate {
             node: name.into(),
             segment: segment.into(),
             partition: default_name(),
-            coord: at(place),
+            coord: at(position),
         })
     }
 

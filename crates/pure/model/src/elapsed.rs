@@ -10,17 +10,18 @@ pub struct Elapsed(pub u64);
 impl fmt::Display for Elapsed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let seconds = self.0 / 1_000;
-        let both = |f: &mut fmt::Formatter<'_>, large: u64, unit: &str, small: u64, of: &str| {
-            if small == 0 {
-                write!(f, "{large} {unit}")
-            } else {
-                write!(f, "{large} {unit} {small} {of}")
-            }
-        };
+        let write_units =
+            |f: &mut fmt::Formatter<'_>, large: u64, unit: &str, small: u64, small_unit: &str| {
+                if small == 0 {
+                    write!(f, "{large} {unit}")
+                } else {
+                    write!(f, "{large} {unit} {small} {small_unit}")
+                }
+            };
         match seconds {
             0..60 => write!(f, "{seconds} s"),
-            60..3_600 => both(f, seconds / 60, "min", seconds % 60, "s"),
-            3_600..172_800 => both(f, seconds / 3_600, "h", seconds / 60 % 60, "min"),
+            60..3_600 => write_units(f, seconds / 60, "min", seconds % 60, "s"),
+            3_600..172_800 => write_units(f, seconds / 3_600, "h", seconds / 60 % 60, "min"),
             _ => write!(f, "{} days", seconds / 86_400),
         }
     }

@@ -6,14 +6,14 @@ use syntax::pattern::{Budget, Compiler, Dialect, Pattern, PatternError, TooCostl
 use crate::{Str, shape};
 
 /// Number of recent events that an agent retains.
-pub const REMEMBERED: usize = 256;
+pub const MAX_RECENT_EVENTS: usize = 256;
 /// Name of the events used by `consul exec`.
 pub const REMOTE_EXEC: &str = "_rexec";
 
 /// Latest supported event format version.
 const VERSION: u8 = 1;
 /// Maximum encoded size of an event, in bytes. This is a gossip limit.
-const LARGEST: usize = 512;
+const MAX_EVENT_BYTES: usize = 512;
 /// Prefix of an event's name in gossip messages.
 const PREFIX: &str = "consul:event:";
 
@@ -48,10 +48,10 @@ pub struct UserEvent {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EventError {
     #[error("User event missing name")]
-    Nameless,
+    MissingName,
     /// A tag filter without a service filter.
     #[error("Cannot provide tag filter without service filter")]
-    TagOfNothing,
+    TagWithoutService,
     /// A filter is not a valid regular expression.
     #[error("Invalid {filter} filter: error parsing regexp: {cause}")]
     Filter {
@@ -61,12 +61,12 @@ pub enum EventError {
     },
     /// The name and payload exceed the gossip size limit.
     #[error(
-        "error broadcasting event: user event exceeds configured limit of {LARGEST} bytes before encoding"
+        "error broadcasting event: user event exceeds configured limit of {MAX_EVENT_BYTES} bytes before encoding"
     )]
     TooLarge,
     /// The event exceeds the limit once gossip framing is added.
     #[error(
-        "error broadcasting event: encoded user event exceeds configured limit of {LARGEST} bytes after encoding"
+        "error broadcasting event: encoded user event exceeds configured limit of {MAX_EVENT_BYTES} bytes after encoding"
     )]
     TooLargeEncoded,
 }
@@ -93,10 +93,10 @@ impl UserEvent {
     /// Validates the event and compiles its filters.
     pub fn audience(&self) -> Result<Audience, EventError> {
         if self.name.is_empty() {
-            return Err(EventError::Nameless);
+            return Err(EventError::MissingName);
         }
         if !self.tag_filter.is_empty() && self.service_filter.is_empty() {
-            return Err(EventError::TagOfNothing);
+            return Err(EventError::TagWithoutService);
         }
         let mut compiler = Compiler::new(Dialect::GoOrRust, MAX_PATTERN_BYTES);
         let mut pattern = |filter: &'static str, text: &Str| match &**text {
@@ -112,8 +112,8 @@ impl UserEvent {
             tag: pattern("tag", &self.tag_filter)?,
         };
         match self.sizes() {
-            (plain, _) if plain > LARGEST => Err(EventError::TooLarge),
-            (_, encoded) if encoded > LARGEST => Err(EventError::TooLargeEncoded),
+            (plain, _) if plain > MAX_EVENT_BYTES => Err(EventError::TooLarge),
+            (_, encoded) if encoded > MAX_EVENT_BYTES => Err(EventError::TooLargeEncoded),
             _ => Ok(audience),
         }
     }
@@ -224,15 +224,23 @@ mod tests {
     #[test]
     fn filters_select_agents() {
         let tags: [Str; 2] = ["v1".into(), "blue".into()];
-        let has = |filters| {
+        let is_selected = |filters| {
             event(filters)
                 .audience()
                 .unwrap()
                 .includes("s1", [("web", &tags[..]), ("db", &tags[..0])])
                 .unwrap()
         };
-        assert!(has(["", "", ""]) && has(["^s", "we", "^b"]) && has(["", "db", ""]));
-        assert!(!has(["^x", "", ""]) && !has(["", "api", ""]) && !has(["", "db", "blue"]));
+        assert!(
+            is_selected(["", "", ""])
+                && is_selected(["^s", "we", "^b"])
+                && is_selected(["", "db", ""])
+        );
+        assert!(
+            !is_selected(["^x", "", ""])
+                && !is_selected(["", "api", ""])
+                && !is_selected(["", "db", "blue"])
+        );
     }
 
     #[test]
@@ -242,10 +250,10 @@ mod tests {
         assert!(error(event(["", "", "x"])).starts_with("Cannot provide tag filter"));
         let unclosed = error(event(["(", "", ""]));
         assert_eq!(unclosed, "Invalid node filter: error parsing regexp: unclosed group");
-        let of_size = |bytes| UserEvent { payload: vec![b'x'; bytes], ..event([""; 3]) };
-        assert!(of_size(404).audience().is_ok());
-        assert!(error(of_size(405)).ends_with("limit of 512 bytes after encoding"));
-        assert!(error(of_size(435)).ends_with("limit of 512 bytes before encoding"));
+        let with_payload_size = |bytes| UserEvent { payload: vec![b'x'; bytes], ..event([""; 3]) };
+        assert!(with_payload_size(404).audience().is_ok());
+        assert!(error(with_payload_size(405)).ends_with("limit of 512 bytes after encoding"));
+        assert!(error(with_payload_size(435)).ends_with("limit of 512 bytes before encoding"));
     }
 
     #[test]

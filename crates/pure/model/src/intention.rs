@@ -4,8 +4,8 @@
 //! that match a connection, the one with the highest precedence decides; exact names rank above
 //! wildcards. If none matches, the default policy applies.
 
-mod admitted;
 mod change;
+mod peer_intentions;
 
 use std::cmp::Reverse;
 
@@ -16,11 +16,11 @@ use crate::{
     tenancy::default_name,
 };
 
-pub use admitted::Admitted;
-pub use change::{IntentionChange, IntentionRefusal, normalised};
+pub use change::{IntentionChange, IntentionError, normalised};
+pub use peer_intentions::PeerIntentions;
 use serde::{Deserialize, Serialize};
 
-const ANY: &str = "*";
+const WILDCARD: &str = "*";
 
 /// One source of a `service-intentions` entry, paired with its destination.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,28 +47,29 @@ pub struct Caller {
 
 impl Service {
     /// Creates a service in the default partition and namespace.
-    pub fn plain(name: &str) -> Self {
+    pub fn in_default_tenancy(name: &str) -> Self {
         Self { name: name.into(), tenancy: Tenancy::default() }
     }
 
     /// Returns `true` if the tenancy of `other` matches this pattern.
-    pub fn tenancy_fits(&self, other: &Self) -> bool {
-        let (own, others) = (&self.tenancy, &other.tenancy);
-        own.partition == others.partition && fits(&own.namespace, &others.namespace)
+    pub fn tenancy_matches(&self, other: &Self) -> bool {
+        let (pattern, actual) = (&self.tenancy, &other.tenancy);
+        pattern.partition == actual.partition
+            && matches_pattern(&pattern.namespace, &actual.namespace)
     }
 }
 
 impl Caller {
     /// Resolves a source, taking omitted tenancy from the entry.
-    pub fn of(source: &Source, place: &EntryTenancy) -> Self {
+    pub fn from_source(source: &Source, entry_tenancy: &EntryTenancy) -> Self {
         #[cfg(test)]
         callers_made::add();
         let Source { name, peer, partition, namespace, .. } = source;
-        let or = |name: &Str, absent: &Str| if name.is_empty() { absent } else { name }.clone();
+        let or = |name: &Str, fallback: &Str| if name.is_empty() { fallback } else { name }.clone();
         let tenancy = match peer.is_empty() {
             true => Tenancy {
-                partition: or(partition, place.partition()),
-                namespace: or(namespace, place.namespace()),
+                partition: or(partition, entry_tenancy.partition()),
+                namespace: or(namespace, entry_tenancy.namespace()),
             },
             false => Tenancy { namespace: or(namespace, &default_name()), ..Tenancy::default() },
         };
@@ -76,8 +77,8 @@ impl Caller {
     }
 
     /// Returns `true` if `source` resolves to exactly this caller.
-    fn is_exactly(&self, source: &Source, place: &EntryTenancy) -> bool {
-        source.name == self.service.name && Self::of(source, place) == *self
+    fn is_exactly(&self, source: &Source, entry_tenancy: &EntryTenancy) -> bool {
+        source.name == self.service.name && Self::from_source(source, entry_tenancy) == *self
     }
 }
 
@@ -92,8 +93,8 @@ pub fn unsorted<'e>(
 /// Sorts intentions by descending precedence, then by source and destination.
 pub fn sorted<'e>(intentions: impl IntoIterator<Item = Intention<'e>>) -> Vec<Intention<'e>> {
     let mut intentions: Vec<Intention<'e>> = intentions.into_iter().collect();
-    intentions.sort_by_cached_key(|one| {
-        (Reverse(one.source.precedence), one.caller(), one.destination())
+    intentions.sort_by_cached_key(|intention| {
+        (Reverse(intention.source.precedence), intention.caller(), intention.destination())
     });
     intentions
 }
@@ -106,12 +107,13 @@ pub fn by_precedence<'e>(entries: impl IntoIterator<Item = &'e ConfigEntry>) -> 
 
 /// Returns the intention that decides between two local services, or `None` if the default policy
 /// applies. `intentions` must be sorted as by [`by_precedence`].
-pub fn deciding<'e>(
+pub fn find_match<'e>(
     intentions: &[Intention<'e>],
     source: &Service,
     destination: &Service,
 ) -> Option<Intention<'e>> {
-    let decides = |one: &&Intention<'e>| one.is_from(source) && one.is_to(destination);
+    let decides =
+        |intention: &&Intention<'e>| intention.is_from(source) && intention.is_to(destination);
     let mut matching = intentions.iter().filter(decides);
     let first = matching.next()?;
     // A tie means two spellings of one name. The stricter one wins.
@@ -121,12 +123,13 @@ pub fn deciding<'e>(
 
 impl Intention<'_> {
     pub fn caller(&self) -> Caller {
-        Caller::of(self.source, &self.entry.tenancy)
+        Caller::from_source(self.source, &self.entry.tenancy)
     }
 
     pub fn destination(&self) -> Service {
-        let place = &self.entry.tenancy;
-        let (partition, namespace) = (place.partition().clone(), place.namespace().clone());
+        let entry_tenancy = &self.entry.tenancy;
+        let (partition, namespace) =
+            (entry_tenancy.partition().clone(), entry_tenancy.namespace().clone());
         Service { name: self.entry.name.clone(), tenancy: Tenancy { partition, namespace } }
     }
 
@@ -143,13 +146,13 @@ impl Intention<'_> {
     /// Returns `true` if the source matches the local `service`.
     pub fn is_from(&self, service: &Service) -> bool {
         self.source.peer.is_empty()
-            && names(&self.source.name, &service.name)
-            && self.caller().service.tenancy_fits(service)
+            && matches_name(&self.source.name, &service.name)
+            && self.caller().service.tenancy_matches(service)
     }
 
     /// Returns `true` if the destination matches `service`.
     pub fn is_to(&self, service: &Service) -> bool {
-        names(&self.entry.name, &service.name) && self.destination().tenancy_fits(service)
+        matches_name(&self.entry.name, &service.name) && self.destination().tenancy_matches(service)
     }
 
     /// Returns `true` if the intention allows all traffic. An L7 intention decides per request, so
@@ -160,17 +163,17 @@ impl Intention<'_> {
 
     /// Returns `true` if neither name is a wildcard.
     pub fn is_exact(&self) -> bool {
-        &*self.source.name != ANY && &*self.entry.name != ANY
+        &*self.source.name != WILDCARD && &*self.entry.name != WILDCARD
     }
 }
 
-fn fits(pattern: &str, name: &str) -> bool {
-    pattern == ANY || pattern == name
+fn matches_pattern(pattern: &str, name: &str) -> bool {
+    pattern == WILDCARD || pattern == name
 }
 
 /// Returns `true` if `pattern`, which may be `*`, matches `service`.
-pub fn names(pattern: &str, service: &str) -> bool {
-    pattern == ANY || is_same_service(pattern, service)
+pub fn matches_name(pattern: &str, service: &str) -> bool {
+    pattern == WILDCARD || is_same_service(pattern, service)
 }
 
 /// Counts `Caller` constructions, so that tests can measure how the cost of a change scales.
@@ -197,12 +200,16 @@ mod tests {
 
     use super::*;
 
-    fn decided<'e>(
+    fn match_names<'e>(
         intentions: &[Intention<'e>],
         source: &str,
         destination: &str,
     ) -> Option<Intention<'e>> {
-        deciding(intentions, &Service::plain(source), &Service::plain(destination))
+        find_match(
+            intentions,
+            &Service::in_default_tenancy(source),
+            &Service::in_default_tenancy(destination),
+        )
     }
 
     fn entry(name: &str, sources: &Value) -> ConfigEntry {
@@ -232,13 +239,14 @@ mod tests {
             ),
         ];
         let intentions = by_precedence(&entries);
-        let order: Vec<u8> = intentions.iter().map(|one| one.source.precedence).collect();
+        let order: Vec<u8> =
+            intentions.iter().map(|intention| intention.source.precedence).collect();
         assert_eq!(order, [9, 9, 8, 5]);
-        let found = |source, destination| decided(&intentions, source, destination).unwrap();
+        let found = |source, destination| match_names(&intentions, source, destination).unwrap();
         assert!(found("web", "db").allows() && found("web", "db").is_exact());
         assert!(!found("api", "db").allows(), "the peer's api is another service");
         assert!(!found("web", "cache").allows() && !found("web", "cache").is_exact());
-        assert_eq!(decided(&[], "web", "db"), None);
+        assert_eq!(match_names(&[], "web", "db"), None);
     }
 
     #[test]
@@ -251,18 +259,20 @@ mod tests {
             entry("*", &json!([{"Name": "web", "Peer": "east", "Action": "deny"}])),
         ];
         let intentions = by_precedence(&entries);
-        let count = |fits: &dyn Fn(&&Intention<'_>) -> bool| intentions.iter().filter(fits).count();
+        let count = |matches_pattern: &dyn Fn(&&Intention<'_>) -> bool| {
+            intentions.iter().filter(matches_pattern).count()
+        };
         assert_eq!(
             (
-                count(&|one| one.is_to(&Service::plain("db"))),
-                count(&|one| one.is_to(&Service::plain("x")))
+                count(&|intention| intention.is_to(&Service::in_default_tenancy("db"))),
+                count(&|intention| intention.is_to(&Service::in_default_tenancy("x")))
             ),
             (3, 1)
         );
         assert_eq!(
             (
-                count(&|one| one.is_from(&Service::plain("web"))),
-                count(&|one| one.is_from(&Service::plain("x")))
+                count(&|intention| intention.is_from(&Service::in_default_tenancy("web"))),
+                count(&|intention| intention.is_from(&Service::in_default_tenancy("x")))
             ),
             (2, 1)
         );
@@ -283,16 +293,17 @@ mod tests {
         let intentions = by_precedence(&entries);
         let db = service("team", "db");
         let allows = |namespace: &str| {
-            deciding(&intentions, &service(namespace, "web"), &db).map(|one| one.allows())
+            find_match(&intentions, &service(namespace, "web"), &db)
+                .map(|intention| intention.allows())
         };
         assert_eq!(
             (allows("team"), allows("default"), allows("x")),
             (Some(true), Some(false), Some(false))
         );
         assert_eq!(intentions.last().unwrap().source.precedence, 7);
-        assert_eq!(deciding(&intentions, &service("team", "web"), &service("x", "db")), None);
-        let printed = serde_json::to_value(&entries[0]).unwrap();
-        let mut again = ConfigEntry::decode(&printed).unwrap();
+        assert_eq!(find_match(&intentions, &service("team", "web"), &service("x", "db")), None);
+        let serialized = serde_json::to_value(&entries[0]).unwrap();
+        let mut again = ConfigEntry::decode(&serialized).unwrap();
         again.set_tenancy(&db.tenancy);
         again.normalise().unwrap();
         assert_eq!(again, entries[0]);

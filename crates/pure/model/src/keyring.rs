@@ -30,9 +30,8 @@ impl GossipKey {
     pub fn parse(text: &str) -> Result<Self, KeyError> {
         let bytes = STANDARD.decode(text).map_err(|error| {
             KeyError::Encoding(match error {
-                DecodeError::InvalidByte(place, _) | DecodeError::InvalidLastSymbol(place, _) => {
-                    place
-                }
+                DecodeError::InvalidByte(position, _)
+                | DecodeError::InvalidLastSymbol(position, _) => position,
                 DecodeError::InvalidLength(_) | DecodeError::InvalidPadding => {
                     text.len() - text.len() % 4
                 }
@@ -80,9 +79,10 @@ impl Keyring {
     ///
     /// # Errors
     /// Returns [`KeyError::Unknown`] if it is not installed.
-    pub fn put_to_use(&mut self, key: &GossipKey) -> Result<(), KeyError> {
-        let place = self.keys.iter().position(|known| known == key).ok_or(KeyError::Unknown)?;
-        self.keys[..=place].rotate_right(1);
+    pub fn set_primary(&mut self, key: &GossipKey) -> Result<(), KeyError> {
+        let position =
+            self.keys.iter().position(|installed| installed == key).ok_or(KeyError::Unknown)?;
+        self.keys[..=position].rotate_right(1);
         Ok(())
     }
 
@@ -94,7 +94,7 @@ impl Keyring {
         if self.keys.first() == Some(key) {
             return Err(KeyError::Primary);
         }
-        self.keys.retain(|known| known != key);
+        self.keys.retain(|installed| installed != key);
         Ok(())
     }
 }
@@ -111,11 +111,11 @@ mod tests {
     fn rotates_key_by_install_use_and_remove() {
         let (old, new) = (key(1), key(2));
         let mut keyring = Keyring::new([old.clone()]);
-        assert_eq!(keyring.put_to_use(&new), Err(KeyError::Unknown));
+        assert_eq!(keyring.set_primary(&new), Err(KeyError::Unknown));
         keyring.install(new.clone());
         keyring.install(new.clone());
         assert_eq!(keyring.remove(&old), Err(KeyError::Primary));
-        keyring.put_to_use(&new).unwrap();
+        keyring.set_primary(&new).unwrap();
         assert_eq!(keyring.keys(), [new.clone(), old.clone()]);
         keyring.remove(&old).unwrap();
         assert_eq!((keyring.remove(&old), keyring.keys()), (Ok(()), &[new][..]));

@@ -75,7 +75,7 @@ pub use secret::Secret;
 pub use service_export::ServiceExport;
 pub use service_list::ServiceList;
 pub use session::Session;
-pub use syntax::sanitize::{escaped, shown};
+pub use syntax::sanitize::{escaped, sanitize_name};
 pub use tenancy::{QualifiedName, Scope, Str, Tenancy};
 pub use time::Timestamp;
 pub use txn::{TxnError, TxnOperation, TxnResult};

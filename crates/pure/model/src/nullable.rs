@@ -30,7 +30,7 @@ impl<C: Default + PartialEq> Nullable<C> {
     }
 
     /// Returns the collection, or `None` if it serializes as `null`.
-    fn printed(&self) -> Option<&C> {
+    fn as_option(&self) -> Option<&C> {
         (self.is_written_empty || self.items != C::default()).then_some(&self.items)
     }
 }
@@ -58,7 +58,7 @@ impl<C> DerefMut for Nullable<C> {
 
 impl<C: Default + PartialEq> PartialEq for Nullable<C> {
     fn eq(&self, other: &Self) -> bool {
-        self.printed() == other.printed()
+        self.as_option() == other.as_option()
     }
 }
 
@@ -66,7 +66,7 @@ impl<C: Default + Eq> Eq for Nullable<C> {}
 
 impl<C: Default + PartialEq + Serialize> Serialize for Nullable<C> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        self.printed().serialize(serializer)
+        self.as_option().serialize(serializer)
     }
 }
 

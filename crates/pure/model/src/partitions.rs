@@ -8,7 +8,7 @@ use serde_json::{Map, Value};
 use crate::{
     Timestamp,
     acl::Link,
-    label, shape, shown,
+    label, sanitize_name, shape,
     tenancy::{DEFAULT, Str, default_name},
 };
 
@@ -65,20 +65,20 @@ pub struct Namespace {
 /// An invalid partition or namespace name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "invalid {noun} name \"{}\": use 1 to 63 lower-case letters, digits and '-', beginning and ending with a letter or digit",
-    shown(.name)
+    "invalid {kind} name \"{}\": use 1 to 63 lower-case letters, digits and '-', beginning and ending with a letter or digit",
+    sanitize_name(.name)
 )]
 pub struct InvalidTenancyName {
     /// `partition` or `namespace`.
-    pub noun: &'static str,
+    pub kind: &'static str,
     pub name: String,
 }
 
-fn check(noun: &'static str, name: &str) -> Result<(), InvalidTenancyName> {
+fn check(kind: &'static str, name: &str) -> Result<(), InvalidTenancyName> {
     if label::is_label(name) {
         return Ok(());
     }
-    Err(InvalidTenancyName { noun, name: name.to_owned() })
+    Err(InvalidTenancyName { kind, name: name.to_owned() })
 }
 
 impl Partition {
@@ -144,7 +144,7 @@ impl Namespace {
             };
             (!is_valid).then(|| format!(
                 "Invalid ACLs.{}: expected PolicyDefaults or RoleDefaults, as a list of objects with a Name or an ID",
-                shown(key)
+                sanitize_name(key)
             ))
         })
     }

@@ -9,25 +9,27 @@
 //! read.
 
 mod diagnosis;
-mod farewell;
 mod finding;
 mod freshness;
 pub mod headers;
 mod name;
 mod switch;
 mod token;
+mod tombstone;
 
 use std::{collections::BTreeMap, fmt};
 
 use serde::{Deserialize, Serialize};
 
 pub use diagnosis::{Diagnosis, ServiceHealth, Step, Verdict};
-pub use farewell::Farewell;
-pub use finding::{FailingCheck, Finding, Misnamed, SickInstance, SickService};
+pub use finding::{
+    FailingCheck, Finding, UnhealthyInstance, UnhealthyService, UnregisteredService,
+};
 pub use freshness::{Freshness, Live};
 pub use name::{InvalidPeerName, validate_name};
 pub use switch::PeeringSwitch;
 pub use token::{PeeringToken, Remote, TokenError, is_server_address};
+pub use tombstone::PeeringTombstone;
 
 use crate::{Secret, Str, Timestamp, shape};
 

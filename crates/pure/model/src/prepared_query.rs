@@ -42,7 +42,7 @@ pub struct PreparedQuery {
     pub token: Secret<String>,
     #[serde(default)]
     pub template: QueryTemplate,
-    pub service: WantedService,
+    pub service: PreparedQueryService,
     #[serde(rename = "DNS", default)]
     pub dns: QueryDns,
     /// Omitted when `default`.
@@ -76,7 +76,7 @@ pub struct QueryTemplate {
 /// Selects the service instances that a prepared query returns.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-pub struct WantedService {
+pub struct PreparedQueryService {
     pub service: Str,
     /// Not supported. Preserved when restored from a Consul snapshot.
     pub sameness_group: Str,
@@ -168,7 +168,7 @@ impl PreparedQuery {
     }
 }
 
-impl WantedService {
+impl PreparedQueryService {
     /// Returns the namespace in which the service is looked up.
     pub fn namespace(&self) -> Str {
         or_default(&self.namespace)

@@ -23,9 +23,9 @@ impl<T> Secret<T> {
 impl Secret<String> {
     /// Compares in constant time with respect to the contents.
     pub fn matches(&self, other: &Self) -> bool {
-        let (ours, theirs) = (self.0.as_bytes(), other.0.as_bytes());
-        let difference = ours.iter().zip(theirs).fold(0, |all, (a, b)| all | (a ^ b));
-        ours.len() == theirs.len() && difference == 0
+        let (left, right) = (self.0.as_bytes(), other.0.as_bytes());
+        let difference = left.iter().zip(right).fold(0, |acc, (a, b)| acc | (a ^ b));
+        left.len() == right.len() && difference == 0
     }
 }
 

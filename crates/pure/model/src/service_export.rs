@@ -96,52 +96,53 @@ impl ServiceExport {
         if self.services.is_empty() {
             return Some("invalid \"services\" field: at least one service must be set".to_owned());
         }
-        self.consumers.iter().enumerate().find_map(|(place, consumer)| {
-            let named = [&consumer.peer, &consumer.partition];
-            let count = named.iter().filter(|name| !name.is_empty()).count();
+        self.consumers.iter().enumerate().find_map(|(index, consumer)| {
+            let fields = [&consumer.peer, &consumer.partition];
+            let count = fields.iter().filter(|name| !name.is_empty()).count();
             let text = match count {
                 1 if &*consumer.peer == "local" => "a peer cannot be called local",
                 1 => return None,
                 0 => "it names neither a peer nor a partition",
                 _ => "it names both a peer and a partition",
             };
-            Some(format!("invalid element at index {place} of list \"consumers\": {text}"))
+            Some(format!("invalid element at index {index} of list \"consumers\": {text}"))
         })
     }
 
     /// Returns `true` if an `exported-services` entry is generated from these resources.
     pub fn is_managed(entry: &ExportedServices) -> bool {
-        entry.meta.get(MANAGED.0).is_some_and(|by| &**by == MANAGED.1)
+        entry.meta.get(MANAGED.0).is_some_and(|controller| &**controller == MANAGED.1)
     }
 
     /// Builds the partition's `exported-services` entry as the union of `exports`.
-    pub fn entry_of<'e>(
+    pub fn to_config_entry<'e>(
         partition: &Str,
         exports: impl IntoIterator<Item = &'e Self>,
     ) -> ExportedServices {
         let mut consumers: BTreeMap<(&Str, &Str), BTreeSet<(&Str, &Str)>> = BTreeMap::new();
         for export in exports {
             for service in &export.services {
-                let seen = consumers.entry((&export.namespace, service)).or_default();
+                let service_consumers = consumers.entry((&export.namespace, service)).or_default();
                 let names = |consumer: &'e Consumer| (&consumer.peer, &consumer.partition);
-                seen.extend(export.consumers.iter().map(names));
+                service_consumers.extend(export.consumers.iter().map(names));
             }
         }
         // An entry must not list a service without consumers.
-        let services = consumers.into_iter().filter(|(_, seen)| !seen.is_empty());
-        let services = services.map(|((namespace, name), seen)| {
+        let services =
+            consumers.into_iter().filter(|(_, service_consumers)| !service_consumers.is_empty());
+        let services = services.map(|((namespace, name), service_consumers)| {
             let consumer = |(peer, partition): (&Str, &Str)| Consumer {
                 peer: peer.clone(),
                 partition: partition.clone(),
             };
-            let seen = seen.into_iter().map(consumer).collect();
-            ExportedService::new(name.clone(), namespace.clone(), seen)
+            let service_consumers = service_consumers.into_iter().map(consumer).collect();
+            ExportedService::new(name.clone(), namespace.clone(), service_consumers)
         });
         ExportedServices {
             name: partition.clone(),
             services: services.collect(),
             meta: BTreeMap::from([(MANAGED.0.into(), MANAGED.1.into())]),
-            tenancy: EntryTenancy::of(&Tenancy::of_partition(partition)),
+            tenancy: EntryTenancy::from_tenancy(&Tenancy::of_partition(partition)),
             create_index: 0,
             modify_index: 0,
         }

@@ -37,7 +37,7 @@ impl ServiceList {
 
     /// Returns `true` if a stored service should be retained: it is listed, or is the sidecar proxy
     /// of a listed service. Lists never name the proxies.
-    pub fn keeps(&self, namespace: &str, name: &str) -> bool {
+    pub fn retains(&self, namespace: &str, name: &str) -> bool {
         let name = name.to_lowercase();
         self.contains_folded(namespace, &name)
             || name
@@ -88,27 +88,27 @@ mod tests {
     #[test]
     fn retains_listed_services_and_proxies_ignoring_case() {
         let list = list(&[("default", "Web")]);
-        for kept in ["web", "WEB", "web-sidecar-proxy", "Web-Sidecar-Proxy"] {
-            assert!(list.keeps("default", kept), "{kept}");
+        for retained in ["web", "WEB", "web-sidecar-proxy", "Web-Sidecar-Proxy"] {
+            assert!(list.retains("default", retained), "{retained}");
         }
-        for gone in ["api", "api-sidecar-proxy", "web-sidecar-proxy-sidecar-proxy", "web-", ""] {
-            assert!(!list.keeps("default", gone), "{gone}");
+        for pruned in ["api", "api-sidecar-proxy", "web-sidecar-proxy-sidecar-proxy", "web-", ""] {
+            assert!(!list.retains("default", pruned), "{pruned}");
         }
     }
 
     #[test]
     fn does_not_retain_services_of_other_namespaces() {
         let list = list(&[("team", "web")]);
-        assert!(list.keeps("team", "web") && list.keeps("team", "web-sidecar-proxy"));
-        assert!(!list.keeps("default", "web") && !list.keeps("default", "web-sidecar-proxy"));
-        assert!(!ServiceList::default().keeps("team", "web"));
+        assert!(list.retains("team", "web") && list.retains("team", "web-sidecar-proxy"));
+        assert!(!list.retains("default", "web") && !list.retains("default", "web-sidecar-proxy"));
+        assert!(!ServiceList::default().retains("team", "web"));
     }
 
     #[test]
     fn listed_proxy_does_not_retain_its_service() {
         let list = list(&[("default", "web-sidecar-proxy")]);
-        assert!(list.keeps("default", "web-sidecar-proxy"));
-        assert!(!list.keeps("default", "web"));
+        assert!(list.retains("default", "web-sidecar-proxy"));
+        assert!(!list.retains("default", "web"));
     }
 
     #[test]

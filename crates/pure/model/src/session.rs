@@ -9,11 +9,11 @@ use syntax::duration::{DurationError, GoDuration};
 use crate::{Nullable, Str, Tenancy, shape, tenancy::default_name};
 
 /// Default time for which keys cannot be reacquired after their session is invalidated.
-pub const LOCK_DELAY: Duration = Duration::from_secs(15);
+pub const DEFAULT_LOCK_DELAY: Duration = Duration::from_secs(15);
 /// Maximum effective lock delay.
-const LONGEST_LOCK_DELAY: Duration = Duration::from_secs(60);
+const MAX_LOCK_DELAY: Duration = Duration::from_secs(60);
 /// Maximum session TTL.
-const LONGEST_TTL: GoDuration = GoDuration::from_secs(24 * 60 * 60);
+const MAX_TTL: GoDuration = GoDuration::from_secs(24 * 60 * 60);
 
 /// The action applied to a session's keys when it is invalidated.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,8 +28,8 @@ pub enum Behavior {
 
 impl Behavior {
     /// Parses a behavior name. The empty string selects the default.
-    pub fn parse(word: &str) -> Option<Self> {
-        match word {
+    pub fn parse(name: &str) -> Option<Self> {
+        match name {
             "" | "release" => Some(Self::Release),
             "delete" => Some(Self::Delete),
             _ => None,
@@ -94,13 +94,13 @@ pub struct ServiceCheck {
 pub enum TtlError {
     /// The TTL is not a valid duration.
     #[error("Session TTL '{text}' invalid: {cause}")]
-    Unreadable { text: Str, cause: DurationError },
+    Malformed { text: Str, cause: DurationError },
     /// The TTL is too short or too long.
-    #[error("Invalid Session TTL '{}', must be between [{shortest}={LONGEST_TTL}]", .ttl.0)]
+    #[error("Invalid Session TTL '{}', must be between [{min_ttl}={MAX_TTL}]", .ttl.0)]
     OutOfRange {
         ttl: GoDuration,
         /// The configured `session_ttl_min`.
-        shortest: GoDuration,
+        min_ttl: GoDuration,
     },
 }
 
@@ -116,33 +116,33 @@ impl Session {
     }
 
     /// Validates the TTL of a new session.
-    pub fn check_ttl(&self, shortest: Duration) -> Result<(), TtlError> {
+    pub fn check_ttl(&self, min_ttl: Duration) -> Result<(), TtlError> {
         if self.ttl.is_empty() {
             return Ok(());
         }
-        let unreadable = |cause| TtlError::Unreadable { text: self.ttl.clone(), cause };
-        let ttl: GoDuration = self.ttl.parse().map_err(unreadable)?;
-        let shortest = GoDuration::from_std(shortest);
-        if ttl == GoDuration::ZERO || (shortest..=LONGEST_TTL).contains(&ttl) {
+        let malformed = |cause| TtlError::Malformed { text: self.ttl.clone(), cause };
+        let ttl: GoDuration = self.ttl.parse().map_err(malformed)?;
+        let min_ttl = GoDuration::from_std(min_ttl);
+        if ttl == GoDuration::ZERO || (min_ttl..=MAX_TTL).contains(&ttl) {
             return Ok(());
         }
-        Err(TtlError::OutOfRange { ttl, shortest })
+        Err(TtlError::OutOfRange { ttl, min_ttl })
     }
 
     /// Returns the time for which the keys cannot be reacquired after invalidation, which lets the
     /// former holder notice and stop.
     pub fn lock_delay(&self) -> Duration {
-        Duration::from_nanos(self.lock_delay).min(LONGEST_LOCK_DELAY)
+        Duration::from_nanos(self.lock_delay).min(MAX_LOCK_DELAY)
     }
 
     /// Iterates over all checks the session depends on, as namespace and ID.
     pub fn all_checks(&self) -> impl Iterator<Item = (Str, &Str)> {
-        let of_node = self.node_checks.iter().chain(&self.checks);
-        let of_services = self.service_checks.iter().map(|check| {
-            let own = check.namespace.is_empty();
-            (if own { &self.namespace } else { &check.namespace }.clone(), &check.id)
+        let node_checks = self.node_checks.iter().chain(&self.checks);
+        let service_checks = self.service_checks.iter().map(|check| {
+            let is_inherited = check.namespace.is_empty();
+            (if is_inherited { &self.namespace } else { &check.namespace }.clone(), &check.id)
         });
-        of_node.map(|id| (default_name(), id)).chain(of_services)
+        node_checks.map(|id| (default_name(), id)).chain(service_checks)
     }
 }
 
@@ -164,15 +164,15 @@ mod tests {
 
     #[test]
     fn ttl_is_bounded_and_zero_means_none() {
-        let shortest = Duration::from_secs(10);
+        let min_ttl = Duration::from_secs(10);
         let checked = |ttl: &str| {
             let session = Session { ttl: ttl.into(), ..session(r#"{"ID":"1","Node":"n"}"#) };
-            session.check_ttl(shortest).map(|()| session.ttl()).map_err(|error| error.to_string())
+            session.check_ttl(min_ttl).map(|()| session.ttl()).map_err(|error| error.to_string())
         };
         assert_eq!(checked("10s"), Ok(Some(Duration::from_secs(10))));
         assert_eq!((checked(""), checked("0s")), (Ok(None), Ok(None)));
-        let refused = "Invalid Session TTL '9000000000', must be between [10s=24h0m0s]";
-        assert_eq!(checked("9s"), Err(refused.to_owned()));
+        let error = "Invalid Session TTL '9000000000', must be between [10s=24h0m0s]";
+        assert_eq!(checked("9s"), Err(error.to_owned()));
         assert!(checked("24h1s").is_err() && checked("-1s").is_err());
         let text = "Session TTL 'soon' invalid: time: invalid duration \"soon\"";
         assert_eq!(checked("soon"), Err(text.to_owned()));

@@ -2,9 +2,9 @@
 
 /// A SplitMix64 generator. Every seed, including 0, gives a good sequence.
 #[derive(Clone, Debug)]
-pub struct Sequence(u64);
+pub struct SplitMix64(u64);
 
-impl Sequence {
+impl SplitMix64 {
     pub const fn new(seed: u64) -> Self {
         Self(seed)
     }
@@ -42,7 +42,7 @@ mod tests {
         let mut seen: BTreeMap<[u8; 3], u32> = BTreeMap::new();
         for seed in 0..6_000 {
             let mut items = [1, 2, 3];
-            Sequence::new(seed).shuffle(&mut items);
+            SplitMix64::new(seed).shuffle(&mut items);
             *seen.entry(items).or_default() += 1;
         }
         assert_eq!(seen.len(), 6);
@@ -53,7 +53,7 @@ mod tests {
     fn same_seed_gives_same_order() {
         let order = |seed| {
             let mut items: Vec<u32> = (0..50).collect();
-            Sequence::new(seed).shuffle(&mut items);
+            SplitMix64::new(seed).shuffle(&mut items);
             items
         };
         assert_eq!(order(7), order(7));

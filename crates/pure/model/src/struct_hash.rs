@@ -4,12 +4,12 @@
 use serde_json::{Map, Value};
 
 /// The running hash of a struct.
-pub(crate) struct Struct {
+pub(crate) struct StructHash {
     /// Hash of the fields so far.
     pub(crate) hash: u64,
 }
 
-impl Struct {
+impl StructHash {
     /// Starts the hash of a struct. `name` is empty for an anonymous one.
     pub(crate) fn named(name: &str) -> Self {
         Self { hash: text(name) }

@@ -30,7 +30,7 @@ pub struct Tenancy {
 
 impl Tenancy {
     /// Returns the wildcard tenancy for all namespaces of `partition`.
-    pub fn everywhere(partition: &str) -> Self {
+    pub fn all_namespaces(partition: &str) -> Self {
         Self { partition: Arc::from(partition), namespace: Arc::from(ALL_NAMESPACES) }
     }
 
@@ -84,8 +84,8 @@ impl Default for Scope {
 }
 
 /// Returns `true` if `pattern`, a namespace or [`ALL_NAMESPACES`], matches `namespace`.
-pub fn covers(wanted: &str, namespace: &str) -> bool {
-    wanted == ALL_NAMESPACES || wanted == namespace
+pub fn namespace_matches(pattern: &str, namespace: &str) -> bool {
+    pattern == ALL_NAMESPACES || pattern == namespace
 }
 
 /// A service name qualified by its namespace.
@@ -97,7 +97,7 @@ pub struct QualifiedName {
 
 impl QualifiedName {
     /// Creates a name in the default namespace.
-    pub fn plain(name: &str) -> Self {
+    pub fn in_default_namespace(name: &str) -> Self {
         Self { namespace: default_name(), name: Arc::from(name) }
     }
 }

@@ -127,7 +127,7 @@ pub struct TxnError {
 
 impl TxnError {
     /// Creates an error for the operation at `index`.
-    pub fn new(place: usize, what: impl ToString) -> Self {
-        Self { op_index: u32::try_from(place).unwrap_or(u32::MAX), what: what.to_string() }
+    pub fn new(index: usize, what: impl ToString) -> Self {
+        Self { op_index: u32::try_from(index).unwrap_or(u32::MAX), what: what.to_string() }
     }
 }

@@ -9,15 +9,15 @@ const RESOURCE_EXHAUSTED: i32 = 8;
 /// through the addresses.
 const FAST_RETRIES: u32 = 5;
 /// Initial delay after reaching a follower, in milliseconds.
-const FAST_MS: u64 = 8;
+const FOLLOWER_DELAY_MS: u64 = 8;
 /// Maximum delay after reaching a follower, in milliseconds.
-const FAST_MAX_MS: u64 = 8_192;
+const MAX_FOLLOWER_DELAY_MS: u64 = 8_192;
 /// Delay after a limit was exceeded, in milliseconds.
-const EXHAUSTED_MS: u64 = 8_192;
+const EXHAUSTED_DELAY_MS: u64 = 8_192;
 /// Base delay for other failures, in milliseconds. The first delay is twice this value.
-const SLOW_UNIT_MS: u64 = 1_000;
+const BASE_DELAY_MS: u64 = 1_000;
 /// Maximum delay for other failures, in milliseconds.
-const SLOW_MAX_MS: u64 = 64_000;
+const MAX_DELAY_MS: u64 = 64_000;
 
 /// Exponential backoff for one dial loop. Delays saturate at a maximum, whereas Consul's overflow
 /// to zero after about sixty failures.
@@ -29,25 +29,27 @@ pub struct Backoff {
 impl Backoff {
     /// Records a failure and returns the delay before the next attempt, in milliseconds. `code` is
     /// the gRPC status code, or `None` if the connection failed below gRPC.
-    pub fn failed(&mut self, code: Option<i32>) -> u64 {
+    pub fn on_failure(&mut self, code: Option<i32>) -> u64 {
         self.failures = self.failures.saturating_add(1);
         match code {
-            Some(FAILED_PRECONDITION) => {
-                doubled(FAST_MS, self.failures.saturating_sub(FAST_RETRIES), FAST_MAX_MS)
-            }
-            Some(RESOURCE_EXHAUSTED) => EXHAUSTED_MS,
-            _ => doubled(SLOW_UNIT_MS, self.failures, SLOW_MAX_MS),
+            Some(FAILED_PRECONDITION) => exponential_delay(
+                FOLLOWER_DELAY_MS,
+                self.failures.saturating_sub(FAST_RETRIES),
+                MAX_FOLLOWER_DELAY_MS,
+            ),
+            Some(RESOURCE_EXHAUSTED) => EXHAUSTED_DELAY_MS,
+            _ => exponential_delay(BASE_DELAY_MS, self.failures, MAX_DELAY_MS),
         }
     }
 
     /// Resets the backoff once the peer has accepted a stream and sent a message.
-    pub const fn succeeded(&mut self) {
+    pub const fn on_success(&mut self) {
         self.failures = 0;
     }
 }
 
 /// Returns `unit * 2^times`, capped at `max`.
-fn doubled(unit: u64, times: u32, max: u64) -> u64 {
+fn exponential_delay(unit: u64, times: u32, max: u64) -> u64 {
     2u64.checked_pow(times).and_then(|factor| unit.checked_mul(factor)).unwrap_or(max).min(max)
 }
 
@@ -55,48 +57,50 @@ fn doubled(unit: u64, times: u32, max: u64) -> u64 {
 mod tests {
     use super::*;
 
-    fn waits(code: Option<i32>, count: usize) -> Vec<u64> {
+    fn delays(code: Option<i32>, count: usize) -> Vec<u64> {
         let mut backoff = Backoff::default();
-        (0..count).map(|_| backoff.failed(code)).collect()
+        (0..count).map(|_| backoff.on_failure(code)).collect()
     }
 
     #[test]
     fn ordinary_failures_double_up_to_64_seconds() {
-        let seconds: Vec<u64> = waits(None, 8).iter().map(|ms| ms / 1000).collect();
+        let seconds: Vec<u64> = delays(None, 8).iter().map(|ms| ms / 1000).collect();
         assert_eq!(seconds, [2, 4, 8, 16, 32, 64, 64, 64]);
-        assert_eq!(waits(Some(14), 1), [2_000]);
+        assert_eq!(delays(Some(14), 1), [2_000]);
     }
 
     /// peering/T-6
     #[test]
     fn retries_quickly_after_reaching_follower() {
         let expected = [8, 8, 8, 8, 8, 16, 32, 64, 128, 256, 512, 1024, 2048, 4096, 8192, 8192];
-        assert_eq!(waits(Some(FAILED_PRECONDITION), 16), expected);
+        assert_eq!(delays(Some(FAILED_PRECONDITION), 16), expected);
     }
 
     /// peering/I-39
     #[test]
     fn resource_exhausted_uses_constant_delay() {
-        assert_eq!(waits(Some(RESOURCE_EXHAUSTED), 3), [8192, 8192, 8192]);
+        assert_eq!(delays(Some(RESOURCE_EXHAUSTED), 3), [8192, 8192, 8192]);
     }
 
     /// peering/I-32
     #[test]
     fn delays_never_overflow() {
-        for (code, ceiling) in [(None, SLOW_MAX_MS), (Some(FAILED_PRECONDITION), FAST_MAX_MS)] {
-            assert!(waits(code, 5_000).iter().skip(40).all(|wait| *wait == ceiling));
+        for (code, ceiling) in
+            [(None, MAX_DELAY_MS), (Some(FAILED_PRECONDITION), MAX_FOLLOWER_DELAY_MS)]
+        {
+            assert!(delays(code, 5_000).iter().skip(40).all(|wait| *wait == ceiling));
         }
-        let mut worn = Backoff { failures: u32::MAX };
-        assert_eq!(worn.failed(None), SLOW_MAX_MS);
+        let mut saturated = Backoff { failures: u32::MAX };
+        assert_eq!(saturated.on_failure(None), MAX_DELAY_MS);
     }
 
     #[test]
     fn success_resets_backoff() {
         let mut backoff = Backoff::default();
         for _ in 0..10 {
-            backoff.failed(None);
+            backoff.on_failure(None);
         }
-        backoff.succeeded();
-        assert_eq!(backoff.failed(None), 2_000);
+        backoff.on_success();
+        assert_eq!(backoff.on_failure(None), 2_000);
     }
 }

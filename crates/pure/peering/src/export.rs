@@ -22,13 +22,13 @@ use wire::service::{
     ServiceConnect,
 };
 
-use crate::identity::{ClusterIdentity, ServiceName, bare_name, proxy_name, sent_name};
+use crate::identity::{ClusterIdentity, ServiceName, bare_name, proxy_name, wire_tenancy_name};
 use crate::source::ChainTarget;
 
 /// Builds the payload of a service: its instances in a deterministic order, each with at most one
 /// check. Imported instances, proxies and gateways are omitted.
 pub fn service_payload(instances: &[CheckServiceNode]) -> ExportedService {
-    let nodes = in_order(instances)
+    let nodes = sorted_exportable(instances)
         .into_iter()
         .filter(|instance| is_typical(instance))
         .map(|instance| {
@@ -58,11 +58,11 @@ pub struct ProxyPlan<'a> {
 
 /// Builds the payload of `<service>-sidecar-proxy`: one instance per gateway, numbered in sorted
 /// order (`peering/T-27`), or one per sidecar if there are no gateways.
-pub fn proxy_payload(plan: &ProxyPlan<'_>, through: &[CheckServiceNode]) -> ExportedService {
-    let nodes = in_order(through)
+pub fn proxy_payload(plan: &ProxyPlan<'_>, endpoints: &[CheckServiceNode]) -> ExportedService {
+    let nodes = sorted_exportable(endpoints)
         .into_iter()
         .enumerate()
-        .map(|(index, through)| plan.instance(index, through))
+        .map(|(index, endpoints)| plan.instance(index, endpoints))
         .collect();
     ExportedService { nodes }
 }
@@ -74,8 +74,8 @@ impl ProxyPlan<'_> {
 
     /// Returns the service name as it appears in the responder's certificate. It can differ in case
     /// from the exported name, because sidecars match their service case-insensitively.
-    fn answering(&self, through: &CheckServiceNode) -> ServiceName {
-        let service = &through.service;
+    fn certificate_name(&self, endpoint: &CheckServiceNode) -> ServiceName {
+        let service = &endpoint.service;
         let name = match &*service.kind {
             "" => &service.service,
             CONNECT_PROXY => &service.proxy.destination_service_name,
@@ -84,11 +84,11 @@ impl ProxyPlan<'_> {
         ServiceName { name: name.clone(), ..self.name() }
     }
 
-    fn peer_meta(&self, through: &CheckServiceNode) -> PeeringServiceMeta {
+    fn peer_meta(&self, endpoint: &CheckServiceNode) -> PeeringServiceMeta {
         let protocol = if self.protocol.is_empty() { TCP } else { self.protocol };
         let name = self.name();
-        let answering = self.answering(through);
-        let main = self.identity.service_spiffe_id(&answering, &self.identity.datacenter);
+        let certificate_name = self.certificate_name(endpoint);
+        let main = self.identity.service_spiffe_id(&certificate_name, &self.identity.datacenter);
         let mut ids = vec![main, self.identity.gateway_spiffe_id()];
         // The gateway terminates HTTP-like traffic, so the importer sees only the gateway's
         // identity.
@@ -121,11 +121,11 @@ impl ProxyPlan<'_> {
             .collect()
     }
 
-    fn instance(&self, index: usize, through: &CheckServiceNode) -> WireInstance {
+    fn instance(&self, index: usize, endpoint: &CheckServiceNode) -> WireInstance {
         let bare = bare_name(self.service);
         let proxy = proxy_name(bare);
         // An instance without an ID gets no instance number.
-        let numbered = |name: &str| match through.service.id.is_empty() {
+        let numbered = |name: &str| match endpoint.service.id.is_empty() {
             true => name.to_owned(),
             false => format!("{name}-instance-{index}"),
         };
@@ -140,17 +140,17 @@ impl ProxyPlan<'_> {
                 ..ConnectProxyConfig::default()
             }),
             connect: Some(ServiceConnect {
-                peer_meta: Some(self.peer_meta(through)),
+                peer_meta: Some(self.peer_meta(endpoint)),
                 ..ServiceConnect::default()
             }),
             enterprise_meta: Some(EnterpriseMeta {
-                namespace: sent_name(&name.namespace),
-                partition: sent_name(&name.partition),
+                namespace: wire_tenancy_name(&name.namespace),
+                partition: wire_tenancy_name(&name.partition),
             }),
-            ..row::place(&through.service)
+            ..row::endpoint_fields(&endpoint.service)
         };
-        let checks = check::flatten(through, &service).into_iter().collect();
-        WireInstance { node: Some(row::node(&through.node)), service: Some(service), checks }
+        let checks = check::flatten(endpoint, &service).into_iter().collect();
+        WireInstance { node: Some(row::node(&endpoint.node)), service: Some(service), checks }
     }
 }
 
@@ -159,7 +159,7 @@ fn is_typical(instance: &CheckServiceNode) -> bool {
 }
 
 /// Returns the exportable local rows, sorted by partition, node, namespace and ID.
-fn in_order(instances: &[CheckServiceNode]) -> Vec<&CheckServiceNode> {
+fn sorted_exportable(instances: &[CheckServiceNode]) -> Vec<&CheckServiceNode> {
     let mut rows: Vec<&CheckServiceNode> = instances
         .iter()
         .filter(|row| row.service.peer_name.is_empty() && row.node.peer_name.is_empty())
@@ -170,9 +170,9 @@ fn in_order(instances: &[CheckServiceNode]) -> Vec<&CheckServiceNode> {
 }
 
 fn sort_key(row: &CheckServiceNode) -> (&str, &Str, &str, &Str) {
-    let plain = |name: &'_ Str| name.is_empty() || &**name == DEFAULT;
-    let partition = if plain(&row.node.partition) { "" } else { &row.node.partition };
-    let namespace = if plain(&row.service.namespace) { "" } else { &row.service.namespace };
+    let is_default = |name: &'_ Str| name.is_empty() || &**name == DEFAULT;
+    let partition = if is_default(&row.node.partition) { "" } else { &row.node.partition };
+    let namespace = if is_default(&row.service.namespace) { "" } else { &row.service.namespace };
     (partition, &row.node.node, namespace, &row.service.id)
 }
 

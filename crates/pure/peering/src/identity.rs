@@ -14,7 +14,7 @@ pub fn proxy_name(service: &str) -> String {
 }
 
 /// Returns the name of the synthetic proxy of an imported service.
-pub(crate) fn proxy_of(service: &QualifiedName) -> QualifiedName {
+pub(crate) fn qualified_proxy_name(service: &QualifiedName) -> QualifiedName {
     QualifiedName { namespace: service.namespace.clone(), name: proxy_name(&service.name).into() }
 }
 
@@ -61,7 +61,7 @@ pub fn bare_name(text: &str) -> &str {
 }
 
 /// Returns `true` if the name has no partition and namespace prefix.
-pub(crate) fn is_plain(text: &str) -> bool {
+pub(crate) fn is_unqualified(text: &str) -> bool {
     split(text).is_none()
 }
 
@@ -119,7 +119,7 @@ fn partition_segment(partition: &str) -> String {
 
 /// Returns the wire form of a partition or namespace. `default` is sent as an empty string, as in
 /// Consul's community edition.
-pub fn sent_name(name: &str) -> String {
+pub fn wire_tenancy_name(name: &str) -> String {
     if name == DEFAULT { String::new() } else { name.to_owned() }
 }
 

@@ -18,9 +18,9 @@ use wire::fields::fields;
 use wire::peering::{PeeringServerAddresses, PeeringTrustBundle};
 use wire::{Any, Message};
 
-use crate::clip::clip;
 use crate::identity::ServiceName;
-use crate::{PeerList, Resource, resource::ENTRIES};
+use crate::truncate::truncate_untrusted;
+use crate::{PeerList, Resource, resource::ENTRIES_FIELD};
 
 pub use error::ImportError;
 pub use list::ListReader;
@@ -34,10 +34,10 @@ const INSTANCE_BYTES: usize = 1024;
 const CHECK_BYTES: usize = 512;
 
 /// Maximum length of a service, node, instance or check name, in bytes.
-const MAX_NAME: usize = 1024;
+const MAX_NAME_LEN: usize = 1024;
 
 /// Maximum number of names in a service list.
-const MAX_NAMES: usize = 500_000;
+const MAX_LIST_NAMES: usize = 500_000;
 
 /// Peer name and partition under which imported rows are stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,7 +60,7 @@ pub enum ImportRequest {
     List(PeerList),
     /// Removes synthetic proxies left by an earlier stream for services that no longer have one.
     /// Derived from the first service list of a stream; no response requests it directly.
-    Unproxied(Vec<QualifiedName>),
+    RemoveProxies(Vec<QualifiedName>),
     /// Replaces the peer's CA roots, including those trusted by the next dial.
     TrustBundle(TrustBundle),
     /// Replaces the addresses used by the next dial. Never empty.
@@ -83,25 +83,27 @@ pub fn read(
     lists: &mut ListReader,
 ) -> Result<ImportRequest, ImportError> {
     if payload.type_url != resource.url() {
-        let found = clip(&payload.type_url).to_owned();
-        return Err(ImportError::PayloadType { expected: resource.url(), found });
+        let actual = truncate_untrusted(&payload.type_url).to_owned();
+        return Err(ImportError::PayloadType { expected: resource.url(), actual });
     }
     let bytes = payload.value.as_slice();
     Ok(match resource {
         Resource::ExportedService => ImportRequest::Service(service(id, bytes, local)?),
         Resource::ExportedServiceList => ImportRequest::List(lists.read(bytes)?),
-        Resource::TrustBundle => ImportRequest::TrustBundle(trust_bundle(decoded(bytes)?, local)?),
+        Resource::TrustBundle => {
+            ImportRequest::TrustBundle(trust_bundle(decode_bounded(bytes)?, local)?)
+        }
         Resource::ServerAddresses => {
-            ImportRequest::ServerAddresses(server_addresses(&decoded(bytes)?)?)
+            ImportRequest::ServerAddresses(server_addresses(&decode_bounded(bytes)?)?)
         }
     })
 }
 
 /// Decodes a message that is stored as a single Raft log entry. Oversized input is rejected before
 /// decoding.
-fn decoded<M: Message + Default>(bytes: &[u8]) -> Result<M, ImportError> {
+fn decode_bounded<M: Message + Default>(bytes: &[u8]) -> Result<M, ImportError> {
     if bytes.len() > MAX_IMPORT_BYTES {
-        return Err(ImportError::LargePayload { limit: MAX_IMPORT_BYTES });
+        return Err(ImportError::PayloadTooLarge { limit: MAX_IMPORT_BYTES });
     }
     Ok(M::decode(bytes)?)
 }
@@ -122,8 +124,11 @@ pub fn service(
     payload: &[u8],
     local: &LocalNames,
 ) -> Result<ImportedService, ImportError> {
-    if id.len() > MAX_NAME {
-        return Err(ImportError::LongName { field: "ResourceID".to_owned(), limit: MAX_NAME });
+    if id.len() > MAX_NAME_LEN {
+        return Err(ImportError::NameTooLong {
+            field: "ResourceID".to_owned(),
+            limit: MAX_NAME_LEN,
+        });
     }
     let name = imported_name(id);
     if name.name.is_empty() {
@@ -131,11 +136,11 @@ pub fn service(
     }
     let mut nodes: BTreeMap<String, Arc<Node>> = BTreeMap::new();
     let mut rows: BTreeMap<(String, String), CheckServiceNode> = BTreeMap::new();
-    let mut room = MAX_ROWS_BYTES;
+    let mut budget = MAX_ROWS_BYTES;
     for (entry, instance) in entries(payload).enumerate() {
         let mut row =
-            instance::InstanceReader { entry, name: &name, local }.read(instance?, room)?;
-        room = room.saturating_sub(instance_cost(&row));
+            instance::InstanceReader { entry, name: &name, local }.read(instance?, budget)?;
+        budget = budget.saturating_sub(instance_cost(&row));
         // Node names and IDs are case-insensitive in the store.
         let node = row.node.node.to_lowercase();
         row.node = nodes.entry(node.clone()).or_insert(row.node).clone();
@@ -150,7 +155,7 @@ pub fn service(
 /// Iterates over the values of a message's repeated field 1.
 fn entries(payload: &[u8]) -> impl Iterator<Item = Result<&[u8], ImportError>> {
     fields(payload).filter_map(|field| match field {
-        Ok((ENTRIES, content)) => Some(Ok(content)),
+        Ok((ENTRIES_FIELD, content)) => Some(Ok(content)),
         Ok(_) => None,
         Err(malformed) => Some(Err(malformed.into())),
     })

@@ -10,7 +10,7 @@
 //! Transient failures are retried; rejections are reported to the link, which NACKs them.
 //!
 //! Submodules plan the commands: [`batch`] packs services into log entries, [`list`] removes
-//! unlisted services, and [`narrowing`] omits unchanged nodes. [`rival`] detects trust bundles that
+//! unlisted services, and [`narrowing`] omits unchanged nodes. [`trust_domain`] detects trust bundles that
 //! claim another cluster's trust domain, which are rejected.
 
 mod batch;
@@ -18,16 +18,16 @@ mod entries;
 mod list;
 mod narrowing;
 mod removals;
-mod rival;
+mod trust_domain;
 
 use std::collections::VecDeque;
 
 use model::Str;
-use state::{Command, Refusal, Store};
+use state::{ApplyError, Command, Store};
 
 use crate::import::qualified_name;
 use crate::pruning::Pruning;
-use crate::write_attempt::ATTEMPT_WAITS_MS;
+use crate::write_attempt::RETRY_DELAYS_MS;
 use crate::{Code, Event, ImportRequest, Ticket, WriteAttempt, WriteError};
 
 use narrowing::Narrowing;
@@ -50,10 +50,10 @@ pub struct ImportWriterOptions {
 /// An action for the caller to perform.
 #[derive(Clone, Debug)]
 pub enum ImportStep {
-    /// Commit this command and report the result to [`ImportWriter::written`].
+    /// Commit this command and report the result to [`ImportWriter::on_write_result`].
     Write(Box<WriteAttempt>),
     /// Pass this event to the link.
-    Tell(Event),
+    Notify(Event),
     /// End the stream. The next stream resends all resources.
     End { code: Code, message: String },
 }
@@ -80,14 +80,14 @@ pub struct ImportWriter {
 #[derive(Debug)]
 struct Batch {
     tickets: Vec<Ticket>,
-    commands: VecDeque<Planned>,
+    commands: VecDeque<PlannedCommand>,
 }
 
 /// A command and, if available, a smaller equivalent that is tried first.
 #[derive(Debug)]
-struct Planned {
+struct PlannedCommand {
     narrowed: Option<Command>,
-    whole: Command,
+    full: Command,
 }
 
 impl ImportWriter {
@@ -108,11 +108,11 @@ impl ImportWriter {
 
     /// Queues an import request. Unusable CA roots are rejected, because storing them would make
     /// the next dial fail.
-    pub fn take(&mut self, ticket: Ticket, request: ImportRequest) {
+    pub fn enqueue(&mut self, ticket: Ticket, request: ImportRequest) {
         if let ImportRequest::TrustBundle(bundle) = &request
             && let Err(error) = (self.options.check_roots)(&bundle.root_pems)
         {
-            return self.tell(ticket, Err(error));
+            return self.report_result(ticket, Err(error));
         }
         self.requests.push_back((ticket, request));
     }
@@ -128,25 +128,25 @@ impl ImportWriter {
                 return None;
             }
             if self.batches.is_empty() {
-                if self.refuse_rival(store) {
+                if self.reject_conflicting_bundle(store) {
                     continue;
                 }
                 let batch = self.plan(store)?;
                 self.batches.push_back(batch);
             }
             if let Some(planned) = self.batches.front()?.commands.front() {
-                let command = planned.narrowed.as_ref().unwrap_or(&planned.whole);
+                let command = planned.narrowed.as_ref().unwrap_or(&planned.full);
                 self.is_writing = true;
-                let attempt = WriteAttempt::after(self.failures, command.clone());
+                let attempt = WriteAttempt::after_failures(self.failures, command.clone());
                 return Some(ImportStep::Write(Box::new(attempt)));
             }
             // The batch is fully written, or was empty.
-            self.settle(&Ok(()));
+            self.complete_batch(&Ok(()));
         }
     }
 
     /// Handles the result of the last [`ImportStep::Write`]. `store` must be the latest state.
-    pub fn written(&mut self, result: Result<(), WriteError>, store: &Store) {
+    pub fn on_write_result(&mut self, result: Result<(), WriteError>, store: &Store) {
         self.is_writing = false;
         let failures = std::mem::take(&mut self.failures);
         let Some(batch) = self.batches.front_mut() else { return };
@@ -156,39 +156,43 @@ impl ImportWriter {
             }
             // The peer sends each resource only once, so retry transient failures before ending the
             // stream.
-            Err(WriteError::Unable(_)) if failures + 1 < ATTEMPT_WAITS_MS.len() => {
+            Err(WriteError::Transient(_)) if failures + 1 < RETRY_DELAYS_MS.len() => {
                 self.failures = failures + 1;
             }
-            Err(WriteError::Unable(message)) => self.end(Code::Unavailable, message),
-            Err(WriteError::Refused(Refusal::StaleEpoch | Refusal::UnknownPeering(_))) => {
-                self.outdated(store);
+            Err(WriteError::Transient(message)) => self.end(Code::Unavailable, message),
+            Err(WriteError::Rejected(ApplyError::StaleEpoch | ApplyError::UnknownPeering(_))) => {
+                self.on_stale_epoch(store);
             }
             // Rows replaced by a narrowed command still count against the peer's budget, so the
             // full service may fit where the narrowed one did not.
-            Err(WriteError::Refused(Refusal::PeerTooLarge { .. })) if batch.is_narrowed() => {
+            Err(WriteError::Rejected(ApplyError::PeerTooLarge { .. })) if batch.is_narrowed() => {
                 batch.widen();
             }
-            Err(WriteError::Refused(Refusal::PeerTooLarge { .. })) if batch.tickets.len() > 1 => {
-                self.take_apart();
+            Err(WriteError::Rejected(ApplyError::PeerTooLarge { .. }))
+                if batch.tickets.len() > 1 =>
+            {
+                self.split_batch();
             }
             // A retry would be rejected too. NACK it; the peer resends the resource when it
             // changes.
-            Err(refused @ (WriteError::Refused(_) | WriteError::TooLarge(_))) => {
-                self.settle(&Err(refused.to_string()));
+            Err(error @ (WriteError::Rejected(_) | WriteError::TooLarge(_))) => {
+                self.complete_batch(&Err(error.to_string()));
             }
         }
     }
 
     /// Rejects the next request if it is a trust bundle that claims another cluster's trust domain.
     /// Returns `true` if it did.
-    fn refuse_rival(&mut self, store: &Store) -> bool {
+    fn reject_conflicting_bundle(&mut self, store: &Store) -> bool {
         let Some((ticket, ImportRequest::TrustBundle(bundle))) = self.requests.front() else {
             return false;
         };
-        let Some(rival) = rival::rival(bundle, &self.options.id, store) else { return false };
+        let Some(rival) = trust_domain::find_conflict(bundle, &self.options.id, store) else {
+            return false;
+        };
         let ticket = *ticket;
         self.requests.pop_front();
-        self.tell(ticket, Err(rival.to_string()));
+        self.report_result(ticket, Err(rival.to_string()));
         true
     }
 
@@ -201,16 +205,18 @@ impl ImportWriter {
             ImportRequest::Service(first) => {
                 let entries = batch::next_entries(first, &mut self.requests, &mut tickets);
                 for service in entries.iter().flatten() {
-                    self.pruning.hold(&qualified_name(service).folded());
+                    self.pruning.record_import(&qualified_name(service).folded());
                 }
                 let command =
                     |services| Command::ReplaceImported { id: id.clone(), epoch, services };
                 entries.into_iter().map(command).collect()
             }
             ImportRequest::List(list) => {
-                list::without_unlisted(&list, &mut self.pruning, store, &self.options)
+                list::remove_unlisted(&list, &mut self.pruning, store, &self.options)
             }
-            ImportRequest::Unproxied(names) => list::without_proxies(&names, store, &self.options),
+            ImportRequest::RemoveProxies(names) => {
+                list::remove_proxies(&names, store, &self.options)
+            }
             ImportRequest::TrustBundle(bundle) => {
                 vec![Command::TrustBundlePut { id, epoch, bundle }]
             }
@@ -220,47 +226,47 @@ impl ImportWriter {
         };
         let commands = commands
             .into_iter()
-            .map(|whole| Planned { narrowed: self.narrowing.narrowed(&whole, store), whole })
+            .map(|full| PlannedCommand { narrowed: self.narrowing.narrowed(&full, store), full })
             .collect();
         Some(Batch { tickets, commands })
     }
 
     /// Completes the first batch and reports `result` to the link for each of its tickets.
-    fn settle(&mut self, result: &Result<(), String>) {
+    fn complete_batch(&mut self, result: &Result<(), String>) {
         let Some(batch) = self.batches.pop_front() else { return };
         if result.is_err() {
-            self.forget_what_is_stored();
+            self.reset_incremental_state();
         }
         for ticket in batch.tickets {
-            self.tell(ticket, result.clone());
+            self.report_result(ticket, result.clone());
         }
     }
 
     /// Splits the first batch into one batch per service, so that a service that exceeds the peer's
     /// budget does not fail the others.
-    fn take_apart(&mut self) {
-        self.forget_what_is_stored();
+    fn split_batch(&mut self) {
+        self.reset_incremental_state();
         let Some(Batch { tickets, commands }) = self.batches.pop_front() else { return };
-        let services = commands.into_iter().flat_map(|planned| single_services(planned.whole));
+        let services = commands.into_iter().flat_map(|planned| split_by_service(planned.full));
         self.batches = tickets
             .into_iter()
             .zip(services)
-            .map(|(ticket, whole)| Batch {
+            .map(|(ticket, full)| Batch {
                 tickets: vec![ticket],
-                commands: [Planned { narrowed: None, whole }].into(),
+                commands: [PlannedCommand { narrowed: None, full }].into(),
             })
             .collect();
     }
 
     /// Handles the store rejecting this stream's epoch: the peering was deleted, or a newer stream
     /// superseded this one.
-    fn outdated(&mut self, store: &Store) {
+    fn on_stale_epoch(&mut self, store: &Store) {
         let row = store.peering_with_id(&self.options.id);
         if row.is_some_and(|row| row.peering.state.is_live()) {
             return self.end(Code::Aborted, "superseded by a newer stream".to_owned());
         }
         self.clear();
-        self.steps.push_back(ImportStep::Tell(Event::LocalDelete));
+        self.steps.push_back(ImportStep::Notify(Event::LocalDelete));
     }
 
     fn end(&mut self, code: Code, message: String) {
@@ -275,13 +281,13 @@ impl ImportWriter {
 
     /// Resets narrowing and pruning, which depend on earlier writes having succeeded. Each service
     /// is then written in full again, and the next list is compared with everything stored.
-    fn forget_what_is_stored(&mut self) {
+    fn reset_incremental_state(&mut self) {
         self.pruning = Pruning::default();
         self.narrowing = Narrowing::new(&self.options.partition, &self.options.peer_name);
     }
 
-    fn tell(&mut self, ticket: Ticket, result: Result<(), String>) {
-        self.steps.push_back(ImportStep::Tell(Event::Imported { ticket, result }));
+    fn report_result(&mut self, ticket: Ticket, result: Result<(), String>) {
+        self.steps.push_back(ImportStep::Notify(Event::Imported { ticket, result }));
     }
 }
 
@@ -300,11 +306,11 @@ impl Batch {
 }
 
 /// Splits an import command into one command per service.
-fn single_services(command: Command) -> Vec<Command> {
+fn split_by_service(command: Command) -> Vec<Command> {
     let Command::ReplaceImported { id, epoch, services } = command else { return Vec::new() };
-    let alone =
+    let single =
         |service| Command::ReplaceImported { id: id.clone(), epoch, services: vec![service] };
-    services.into_iter().map(alone).collect()
+    services.into_iter().map(single).collect()
 }
 
 #[cfg(test)]

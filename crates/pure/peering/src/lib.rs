@@ -12,17 +12,17 @@
 //!   plans the Raft commands for them. A resource is acknowledged only after it is committed.
 //! - Lifecycle: [`Backoff`] schedules redials, [`Termination`] tells a peer about a deletion, and
 //!   [`reported_state()`] derives the state shown by the API.
-//! - [`examine`] diagnoses a peering for `consul peering doctor`.
+//! - [`diagnose`] diagnoses a peering for `consul peering doctor`.
 //!
 //! The stream is compatible with Consul. Between two Proconsul clusters, heartbeats also carry
 //! proofs: digests with which the importer verifies that its copy is complete.
 //!
 //! The wire format is described in docs/internals/peering-protocol.md, from "Messages" onwards.
 
-mod clip;
 mod code;
 mod proof;
 mod resource;
+mod truncate;
 
 pub mod identity;
 pub mod source;
@@ -44,19 +44,22 @@ mod termination;
 pub mod backoff;
 pub mod reported_state;
 
-pub mod examination;
+pub mod diagnosis;
 
 pub use backoff::Backoff;
 pub use code::Code;
-pub use examination::{Facts, Line, examine, peering_command, unused_name};
+pub use diagnosis::{
+    ConnectionProbe, DiagnosisInput, diagnose, diagnose_unknown_peer, peering_command,
+};
 pub use identity::{ClusterIdentity, ServiceName};
 pub use import::{ImportError, ImportRequest};
 pub use import_writer::{ImportStep, ImportWriter, ImportWriterOptions};
 pub use link::{
-    Complaint, Effect, Event, ExportsChanged, Link, LinkOptions, LinkStatus, Role, Ticket, Verified,
+    Effect, Event, ExportsChanged, Link, LinkOptions, LinkStatus, NackRecord, Role, Ticket,
+    VerifiedProof,
 };
 pub use peer_list::PeerList;
-pub use reported_state::{Arrival, StreamRecord, reported_state};
+pub use reported_state::{ConnectEvent, StreamRecord, reported_state};
 pub use resource::Resource;
 pub use source::{ChainTarget, ExportSource};
 pub use store_exports::StoreExports;

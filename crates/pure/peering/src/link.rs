@@ -19,9 +19,9 @@
 
 mod event;
 mod export_list;
+mod exporter;
 mod frame;
-mod intake;
-mod outlet;
+mod importer;
 mod oversized;
 mod queue;
 mod request;
@@ -39,10 +39,10 @@ use crate::import::LocalNames;
 use crate::{Code, ExportSource};
 
 pub use event::{Effect, Event, ExportsChanged, Ticket};
-pub use status::{Complaint, LinkStatus, Verified};
+pub use status::{LinkStatus, NackRecord, VerifiedProof};
 
-use intake::Intake;
-use outlet::Outlet;
+use exporter::Exporter;
+use importer::Importer;
 use timers::Timers;
 
 /// Time to wait for the peer to close the stream after a Terminated, in milliseconds. Closing
@@ -85,8 +85,8 @@ pub struct Link {
     timers: Timers,
     /// Control frames (Open, subscriptions, proof requests, Terminated), sent before all others.
     control: VecDeque<ReplicationMessage>,
-    intake: Intake,
-    outlet: Outlet,
+    importer: Importer,
+    exporter: Exporter,
     effects: VecDeque<Effect>,
     status: LinkStatus,
 }
@@ -99,7 +99,7 @@ enum Phase {
     Draining {
         until: u64,
     },
-    Over,
+    Closed,
 }
 
 impl Link {
@@ -113,13 +113,13 @@ impl Link {
         };
         let local = LocalNames { peer_name: peer_name.clone(), partition };
         Self {
-            intake: Intake::new(local, remote_id.is_some()),
+            importer: Importer::new(local, remote_id.is_some()),
             remote_id,
             peer_name,
             phase: Phase::Running,
             timers: Timers::new(now),
             control,
-            outlet: Outlet::default(),
+            exporter: Exporter::default(),
             effects: VecDeque::new(),
             status: LinkStatus::new(now),
         }
@@ -128,22 +128,22 @@ impl Link {
     /// Processes one event. Its output is available from [`Self::poll_effect`] and
     /// [`Self::poll_transmit`].
     pub fn handle(&mut self, event: Event, now: u64) {
-        if self.phase == Phase::Over {
+        if self.phase == Phase::Closed {
             return;
         }
         match event {
             Event::Frame(frame) => self.on_frame(frame, now),
-            Event::ExportsChanged(change) => self.outlet.changed(change),
+            Event::ExportsChanged(change) => self.exporter.on_exports_changed(change),
             Event::Imported { ticket, result } => {
-                self.intake.imported(ticket, result, now, &mut self.status);
+                self.importer.imported(ticket, result, now, &mut self.status);
             }
-            Event::AskForProof { number } => self.ask_for_proof(number),
+            Event::RequestProof { number } => self.request_proof(number),
             Event::LocalDelete => self.on_local_delete(now),
             Event::PeerEof => self.on_peer_eof(),
             Event::Timer => self.on_timer(now),
         }
-        self.timers.set_reading(self.intake.is_ready(), now);
-        self.outlet.count(&mut self.status);
+        self.timers.set_reading(self.importer.is_ready(), now);
+        self.exporter.update_status(&mut self.status);
     }
 
     /// Returns the next action for the caller to perform.
@@ -157,7 +157,7 @@ impl Link {
         now: u64,
         source: &dyn ExportSource,
     ) -> Option<ReplicationMessage> {
-        if self.phase == Phase::Over {
+        if self.phase == Phase::Closed {
             return None;
         }
         if let Some(frame) = self.control.pop_front() {
@@ -170,29 +170,30 @@ impl Link {
             return None;
         }
         if self.timers.take_heartbeat(now) {
-            let proof = self.outlet.proof(&self.status);
-            return Some(frame::heartbeat(proof, self.outlet.report(&self.status)));
+            let proof = self.exporter.proof(&self.status);
+            return Some(frame::heartbeat(proof, self.exporter.report(&self.status)));
         }
-        if let Some(answer) = self.intake.next_answer() {
-            self.timers.set_reading(self.intake.is_ready(), now);
-            return Some(frame::request(answer));
+        if let Some(ack) = self.importer.next_ack() {
+            self.timers.set_reading(self.importer.is_ready(), now);
+            return Some(frame::request(ack));
         }
-        if let Some(response) = self.outlet.next_response(source, &self.peer_name, &mut self.status)
+        if let Some(response) =
+            self.exporter.next_response(source, &self.peer_name, &mut self.status)
         {
             self.status.last_send = Some(now);
             return Some(frame::response(response));
         }
-        let proof = self.outlet.take_due_proof(&self.status);
-        (proof.is_some() || self.outlet.owes_report(&self.status))
-            .then(|| frame::heartbeat(proof, self.outlet.report(&self.status)))
+        let proof = self.exporter.take_due_proof(&self.status);
+        (proof.is_some() || self.exporter.is_report_due(&self.status))
+            .then(|| frame::heartbeat(proof, self.exporter.report(&self.status)))
     }
 
     /// Returns the time at which [`Event::Timer`] is due, or `None` once the stream has ended.
     pub fn next_timeout(&self) -> Option<u64> {
         match self.phase {
-            Phase::Running => Some(self.timers.next()),
+            Phase::Running => Some(self.timers.next_deadline()),
             Phase::Draining { until } => Some(until),
-            Phase::Over => None,
+            Phase::Closed => None,
         }
     }
 
@@ -200,7 +201,7 @@ impl Link {
     /// await commit or too many acknowledgements are unsent; HTTP/2 flow control then applies
     /// backpressure to the peer.
     pub fn is_ready(&self) -> bool {
-        self.phase != Phase::Running || self.intake.is_ready()
+        self.phase != Phase::Running || self.importer.is_ready()
     }
 
     /// Returns the stream's status for reporting.
@@ -210,11 +211,11 @@ impl Link {
 
     /// Returns the size of pending imports and acknowledgements, in bytes.
     pub fn backlog_bytes(&self) -> usize {
-        self.intake.backlog_bytes()
+        self.importer.backlog_bytes()
     }
 
     fn on_frame(&mut self, frame: ReplicationMessage, now: u64) {
-        self.status.last_heard_any = Some(now);
+        self.status.last_frame = Some(now);
         if self.phase != Phase::Running {
             return;
         }
@@ -223,16 +224,16 @@ impl Link {
             Some(Payload::Response(response)) => self.on_response(response, now),
             Some(Payload::Heartbeat(heartbeat)) => {
                 self.status.last_heartbeat = Some(now);
-                self.timers.heard_heartbeat(now);
+                self.timers.on_heartbeat(now);
                 if heartbeat.ask > 0 {
-                    self.outlet.owe_proof(heartbeat.ask);
+                    self.exporter.on_proof_request(heartbeat.ask);
                 } else {
-                    self.status.too_large_at_peer = oversized::read(&heartbeat.oversized);
+                    self.status.too_large_at_peer = oversized::from_wire(&heartbeat.oversized);
                 }
                 match heartbeat.proof {
                     Some(proof) => self.on_proof(&proof, now),
                     // A proof request does not imply that the peer has unsent data.
-                    None => self.status.withheld |= heartbeat.ask == 0,
+                    None => self.status.proof_withheld |= heartbeat.ask == 0,
                 }
             }
             Some(Payload::Terminated(_)) => self.on_terminated(now),
@@ -242,55 +243,55 @@ impl Link {
     }
 
     /// Queues a proof request, replacing any unsent one: the latest covers all waiters.
-    fn ask_for_proof(&mut self, number: u64) {
+    fn request_proof(&mut self, number: u64) {
         if self.phase != Phase::Running {
             return;
         }
         self.control.retain(|frame| !matches!(frame.payload, Some(Payload::Heartbeat(_))));
-        self.control.push_back(frame::ask(number));
+        self.control.push_back(frame::proof_request(number));
     }
 
     fn on_request(&mut self, request: &Request, now: u64) {
-        match request::read(request, self.remote_id.as_deref(), self.outlet.subscriptions()) {
-            Ok(request::Meaning::Subscription(resource)) => {
+        match request::classify(request, self.remote_id.as_deref(), self.exporter.subscriptions()) {
+            Ok(request::RequestKind::Subscription(resource)) => {
                 let abilities = request.abilities.unwrap_or_default();
-                self.outlet.subscribe(resource, &abilities);
+                self.exporter.subscribe(resource, &abilities);
                 if abilities.proofs {
-                    self.intake.expect_proxies_first();
+                    self.importer.expect_proxies_first();
                 }
                 self.status.last_ack = Some(now);
             }
-            Ok(request::Meaning::Ack) => {
-                self.outlet.acknowledged(&request.response_nonce);
+            Ok(request::RequestKind::Ack) => {
+                self.exporter.on_ack(&request.response_nonce);
                 self.status.last_ack = Some(now);
             }
-            Ok(request::Meaning::Nack(message)) => {
-                self.outlet.refused(&request.response_nonce);
-                self.status.last_nack = Some(Complaint { at: now, message });
+            Ok(request::RequestKind::Nack(message)) => {
+                self.exporter.on_nack(&request.response_nonce);
+                self.status.last_nack = Some(NackRecord { at: now, message });
             }
             Err(message) => self.fail(Code::InvalidArgument, message),
         }
     }
 
     fn on_response(&mut self, response: Response, now: u64) {
-        match self.intake.take(response) {
+        match self.importer.on_response(response) {
             Ok(imports) => self.effects.extend(imports),
-            Err(refusal) => return self.fail(refusal.code, refusal.message),
+            Err(rejection) => return self.fail(rejection.code, rejection.message),
         }
-        self.intake.answer(now, &mut self.status);
+        self.importer.ack_completed(now, &mut self.status);
     }
 
     /// Verifies the peer's proof. It covers only acknowledged resources, so none of them can still
     /// be pending here. A mismatch means that data is missing or extra; the stream is then failed,
     /// because a new one resends everything.
     fn on_proof(&mut self, proof: &Proof, now: u64) {
-        if self.intake.agrees_with(proof) {
-            let Proof { index, answers, .. } = *proof;
-            self.status.withheld = false;
+        if self.importer.matches_proof(proof) {
+            let Proof { index, answers: request_number, .. } = *proof;
+            self.status.proof_withheld = false;
             // The proof covers all resources, so any rejected one has since been imported or
             // unexported.
-            self.status.last_refusal = None;
-            self.status.verified = Some(Verified { at: now, index, answers });
+            self.status.last_rejection = None;
+            self.status.verified = Some(VerifiedProof { at: now, index, request_number });
         } else {
             let message = "imported data does not match the peer's exports; resynchronizing";
             self.fail(Code::Unknown, message.to_owned());
@@ -341,27 +342,27 @@ impl Link {
 
     /// Stops importing and exporting. Import effects that the caller has not polled are dropped.
     fn drain(&mut self, now: u64) {
-        self.forget();
+        self.discard_pending();
         self.phase = Phase::Draining { until: now.saturating_add(DRAIN_MS) };
     }
 
     fn end(&mut self) {
-        self.forget();
-        self.phase = Phase::Over;
+        self.discard_pending();
+        self.phase = Phase::Closed;
         self.effects.push_back(Effect::Ended);
     }
 
     fn fail(&mut self, code: Code, message: String) {
-        self.forget();
-        self.phase = Phase::Over;
+        self.discard_pending();
+        self.phase = Phase::Closed;
         self.effects.push_back(Effect::Fail { code, message });
     }
 
-    fn forget(&mut self) {
+    fn discard_pending(&mut self) {
         self.control.clear();
         self.effects.retain(|effect| !matches!(effect, Effect::Import(..)));
-        self.intake.clear();
-        self.outlet = Outlet::default();
+        self.importer.clear();
+        self.exporter = Exporter::default();
     }
 }
 
@@ -377,11 +378,11 @@ mod tests {
             partition: "default".into(),
         };
         let mut link = Link::new(options, 0);
-        let waiting = link.control.len();
+        let queued = link.control.len();
         for number in 1..=100 {
-            link.handle(Event::AskForProof { number }, 1);
+            link.handle(Event::RequestProof { number }, 1);
         }
-        assert_eq!(link.control.len(), waiting + 1);
-        assert_eq!(link.control.back(), Some(&frame::ask(100)));
+        assert_eq!(link.control.len(), queued + 1);
+        assert_eq!(link.control.back(), Some(&frame::proof_request(100)));
     }
 }

@@ -30,7 +30,7 @@ impl From<QualifiedName> for Entry {
 impl PeerList {
     /// Returns the names in the peer's spelling (`web` or `team/web`), sorted by namespace and
     /// name.
-    pub fn texts(&self) -> Vec<Str> {
+    pub fn display_names(&self) -> Vec<Str> {
         let mut names: Vec<(&Str, &Str)> = self
             .entries
             .keys()
@@ -120,19 +120,19 @@ mod tests {
     proptest! {
         /// `ServiceList` defines the semantics with which logs from earlier releases are replayed.
         #[test]
-        fn agrees_with_service_list(names in collection::vec(name(), 0..8), asked in name()) {
-            let whole: ServiceList = names.iter().collect();
+        fn agrees_with_service_list(names in collection::vec(name(), 0..8), lookup in name()) {
+            let reference: ServiceList = names.iter().collect();
             let list: PeerList = names.into_iter().collect();
-            let QualifiedName { namespace, name } = &asked;
-            prop_assert_eq!(list.contains(&asked.folded()), whole.contains(namespace, name));
-            prop_assert_eq!(list.keeps(&asked.folded()), whole.keeps(namespace, name));
+            let QualifiedName { namespace, name } = &lookup;
+            prop_assert_eq!(list.contains(&lookup.folded()), reference.contains(namespace, name));
+            prop_assert_eq!(list.keeps(&lookup.folded()), reference.retains(namespace, name));
         }
 
         #[test]
         fn difference_finds_all_changes_despite_sharing(
             toggled in collection::btree_set(0..1_200_u32, 0..40),
         ) {
-            let name = |number: u32| QualifiedName::plain(&format!("{number:04}"));
+            let name = |number: u32| QualifiedName::in_default_namespace(&format!("{number:04}"));
             let before: PeerList = (0..1_200).step_by(2).map(name).collect();
             let mut list = before.clone();
             for &number in &toggled {

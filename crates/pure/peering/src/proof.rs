@@ -13,19 +13,19 @@ use crate::{PeerList, Resource, pruning::Pruning};
 
 /// Maximum number of tracked services without instances. They use no storage, so no other limit
 /// bounds how many a peer can send.
-const MAX_EMPTY: usize = 65_536;
+const MAX_EMPTY_SERVICES: usize = 65_536;
 
 /// Digest of one resource, or the XOR of several.
 pub(crate) type Digest = u128;
 
 /// Digest of a service without instances. Zero, because sending it or not leaves the peer with the
 /// same data.
-const NOTHING: Digest = 0;
+const EMPTY_DIGEST: Digest = 0;
 
 /// Computes the digest of one resource.
 pub(crate) fn digest(resource: Resource, id: &str, payload: &[u8]) -> Digest {
     if resource == Resource::ExportedService && payload.is_empty() {
-        return NOTHING;
+        return EMPTY_DIGEST;
     }
     let mut hasher = Sha256::new();
     for part in [resource.url(), id] {
@@ -34,25 +34,25 @@ pub(crate) fn digest(resource: Resource, id: &str, payload: &[u8]) -> Digest {
     }
     hasher.update(payload);
     let hash: [u8; 32] = hasher.finalize().into();
-    hash.first_chunk().map_or(NOTHING, |bytes| Digest::from_be_bytes(*bytes))
+    hash.first_chunk().map_or(EMPTY_DIGEST, |bytes| Digest::from_be_bytes(*bytes))
 }
 
 /// Per-resource digests with an incrementally maintained XOR of all of them.
 #[derive(Debug)]
-pub(crate) struct Ledger<K> {
+pub(crate) struct DigestSet<K> {
     /// A `None` value means that the peer's copy is unknown, as after a NACK.
     rows: BTreeMap<K, Option<Digest>>,
     sum: Digest,
     unknown: usize,
 }
 
-impl<K> Default for Ledger<K> {
+impl<K> Default for DigestSet<K> {
     fn default() -> Self {
-        Self { rows: BTreeMap::new(), sum: NOTHING, unknown: 0 }
+        Self { rows: BTreeMap::new(), sum: EMPTY_DIGEST, unknown: 0 }
     }
 }
 
-impl<K: Ord> Ledger<K> {
+impl<K: Ord> DigestSet<K> {
     pub(crate) fn get(&self, key: &K) -> Option<Option<Digest>> {
         self.rows.get(key).copied()
     }
@@ -66,9 +66,9 @@ impl<K: Ord> Ledger<K> {
     }
 
     pub(crate) fn put(&mut self, key: K, digest: Option<Digest>) {
-        self.count(digest, true);
+        self.account(digest, true);
         if let Some(old) = self.rows.insert(key, digest) {
-            self.count(old, false);
+            self.account(old, false);
         }
     }
 
@@ -76,7 +76,7 @@ impl<K: Ord> Ledger<K> {
     pub(crate) fn remove(&mut self, key: &K) -> bool {
         let old = self.rows.remove(key);
         if let Some(old) = old {
-            self.count(old, false);
+            self.account(old, false);
         }
         old.is_some()
     }
@@ -86,32 +86,32 @@ impl<K: Ord> Ledger<K> {
         if self.unknown == 0 { Some(self.sum) } else { None }
     }
 
-    const fn count(&mut self, digest: Option<Digest>, more: bool) {
+    const fn account(&mut self, digest: Option<Digest>, is_added: bool) {
         match digest {
             Some(digest) => self.sum ^= digest,
-            None if more => self.unknown += 1,
+            None if is_added => self.unknown += 1,
             None => self.unknown -= 1,
         }
     }
 }
 
-pub(crate) fn message(index: u64, digest: Digest, answers: u64) -> Proof {
-    Proof { index, digest: digest.to_be_bytes().to_vec(), answers }
+pub(crate) fn message(index: u64, digest: Digest, request_number: u64) -> Proof {
+    Proof { index, digest: digest.to_be_bytes().to_vec(), answers: request_number }
 }
 
 /// Case-insensitive key of a resource in a proof.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Held {
+pub(crate) enum ProofKey {
     /// A service or synthetic proxy, by [folded](QualifiedName::folded) name.
     Service(QualifiedName),
     /// A resource type that has a single instance.
-    Only(Resource),
+    Singleton(Resource),
 }
 
 /// Digests of the latest version of each resource imported on a stream.
 #[derive(Debug, Default)]
-pub(crate) struct Imported {
-    digests: Ledger<Held>,
+pub(crate) struct ImportedDigests {
+    digests: DigestSet<ProofKey>,
     /// Services received without instances.
     empty: BTreeSet<QualifiedName>,
     pruning: Pruning,
@@ -119,51 +119,51 @@ pub(crate) struct Imported {
     missing: BTreeSet<QualifiedName>,
 }
 
-impl Imported {
+impl ImportedDigests {
     /// Records a committed resource.
-    pub(crate) fn put(&mut self, resource: Held, digest: Digest) {
-        let Held::Service(name) = &resource else {
+    pub(crate) fn put(&mut self, resource: ProofKey, digest: Digest) {
+        let ProofKey::Service(name) = &resource else {
             return self.digests.put(resource, Some(digest));
         };
-        self.pruning.hold(name);
+        self.pruning.record_import(name);
         self.missing.remove(name);
-        if digest != NOTHING {
+        if digest != EMPTY_DIGEST {
             self.empty.remove(name);
             return self.digests.put(resource, Some(digest));
         }
         self.digests.remove(&resource);
-        if self.empty.len() < MAX_EMPTY
-            && let Held::Service(name) = resource
+        if self.empty.len() < MAX_EMPTY_SERVICES
+            && let ProofKey::Service(name) = resource
         {
             self.empty.insert(name);
         }
     }
 
     /// Records that the latest version of a resource was rejected, so any stored copy is outdated.
-    pub(crate) fn forget(&mut self, resource: &Held) {
+    pub(crate) fn invalidate(&mut self, resource: &ProofKey) {
         self.digests.remove(resource);
         match resource {
-            Held::Service(name) => {
+            ProofKey::Service(name) => {
                 self.empty.remove(name);
                 if self.pruning.list().is_some_and(|list| list.contains(name)) {
                     self.missing.insert(name.clone());
                 }
             }
-            Held::Only(Resource::ExportedServiceList) => self.pruning = Pruning::default(),
-            Held::Only(_) => {}
+            ProofKey::Singleton(Resource::ExportedServiceList) => self.pruning = Pruning::default(),
+            ProofKey::Singleton(_) => {}
         }
     }
 
     /// Records a committed list, dropping the services that it does not keep.
     pub(crate) fn retain(&mut self, list: &PeerList) {
         for name in self.pruning.advance(list).unwrap_or_else(|| self.all_names(list)) {
-            let held = Held::Service(name.clone());
+            let key = ProofKey::Service(name.clone());
             if !list.keeps(&name) {
-                self.digests.remove(&held);
+                self.digests.remove(&key);
                 self.empty.remove(&name);
             }
-            let came = self.digests.contains(&held) || self.empty.contains(&name);
-            if !came && list.contains(&name) {
+            let is_imported = self.digests.contains(&key) || self.empty.contains(&name);
+            if !is_imported && list.contains(&name) {
                 self.missing.insert(name);
             } else {
                 self.missing.remove(&name);
@@ -173,11 +173,11 @@ impl Imported {
 
     /// Returns every name that is tracked or on `list`.
     fn all_names(&self, list: &PeerList) -> BTreeSet<QualifiedName> {
-        let held = self.digests.keys().filter_map(|resource| match resource {
-            Held::Service(name) => Some(name),
-            Held::Only(_) => None,
+        let tracked = self.digests.keys().filter_map(|resource| match resource {
+            ProofKey::Service(name) => Some(name),
+            ProofKey::Singleton(_) => None,
         });
-        held.chain(&self.empty).chain(&self.missing).chain(list.names()).cloned().collect()
+        tracked.chain(&self.empty).chain(&self.missing).chain(list.names()).cloned().collect()
     }
 
     /// Returns `true` if the peer's list and every service on it have been imported.
@@ -186,15 +186,15 @@ impl Imported {
     }
 
     /// Returns `true` if the proof's digest equals that of the imported resources.
-    pub(crate) fn agrees_with(&self, proof: &Proof) -> bool {
-        self.digests.sum().is_some_and(|held| proof.digest == held.to_be_bytes())
+    pub(crate) fn matches_proof(&self, proof: &Proof) -> bool {
+        self.digests.sum().is_some_and(|sum| proof.digest == sum.to_be_bytes())
     }
 }
 
 #[cfg(test)]
-impl Imported {
+impl ImportedDigests {
     /// Returns the number of tracked names.
-    pub(crate) fn names(&self) -> usize {
+    pub(crate) fn tracked_count(&self) -> usize {
         self.digests.keys().count() + self.empty.len()
     }
 }
@@ -207,18 +207,18 @@ mod tests {
         digest(Resource::ExportedService, id, payload)
     }
 
-    fn held(name: &str) -> Held {
-        Held::Service(QualifiedName::plain(name))
+    fn service_key(name: &str) -> ProofKey {
+        ProofKey::Service(QualifiedName::in_default_namespace(name))
     }
 
     fn list(names: &[&str]) -> PeerList {
-        names.iter().map(|name| QualifiedName::plain(name)).collect()
+        names.iter().map(|name| QualifiedName::in_default_namespace(name)).collect()
     }
 
-    fn holding(all: &[(&str, &[u8])]) -> Imported {
-        let mut imported = Imported::default();
+    fn imported_with(all: &[(&str, &[u8])]) -> ImportedDigests {
+        let mut imported = ImportedDigests::default();
         for (id, payload) in all {
-            imported.put(held(id), service(id, payload));
+            imported.put(service_key(id), service(id, payload));
         }
         imported
     }
@@ -227,21 +227,21 @@ mod tests {
     fn digest_detects_differences_and_ignores_order() {
         let all = [service("web", b"1"), service("api", b"2")];
         let proof = message(7, all[1] ^ all[0], 0);
-        assert!(holding(&[("web", b"1"), ("api", b"2")]).agrees_with(&proof));
+        assert!(imported_with(&[("web", b"1"), ("api", b"2")]).matches_proof(&proof));
         for other in [
             &[("web", b"1".as_slice())][..],
             &[("web", b"2"), ("api", b"1")],
             &[("web", b"1"), ("api", b"2"), ("db", b"3")],
             &[("web", b"1"), ("api", b"3")],
         ] {
-            assert!(!holding(other).agrees_with(&proof), "{other:?}");
+            assert!(!imported_with(other).matches_proof(&proof), "{other:?}");
         }
     }
 
     #[test]
     fn empty_service_has_zero_digest_but_counts_as_received() {
-        let mut imported = holding(&[("web", b"")]);
-        assert!(imported.agrees_with(&message(1, NOTHING, 0)));
+        let mut imported = imported_with(&[("web", b"")]);
+        assert!(imported.matches_proof(&message(1, EMPTY_DIGEST, 0)));
         assert!(!imported.is_complete(), "no list yet");
         imported.retain(&list(&["web"]));
         assert!(imported.is_complete());
@@ -253,34 +253,35 @@ mod tests {
 
     #[test]
     fn tracking_of_empty_services_is_bounded() {
-        let mut imported = holding(&[("web", b"1")]);
-        let empty = |imported: &mut Imported, name: String| {
-            imported.put(held(&name), NOTHING);
+        let mut imported = imported_with(&[("web", b"1")]);
+        let empty = |imported: &mut ImportedDigests, name: String| {
+            imported.put(service_key(&name), EMPTY_DIGEST);
         };
-        (0..2 * MAX_EMPTY).for_each(|number| empty(&mut imported, number.to_string()));
-        assert_eq!(imported.names(), MAX_EMPTY + 1);
+        (0..2 * MAX_EMPTY_SERVICES).for_each(|number| empty(&mut imported, number.to_string()));
+        assert_eq!(imported.tracked_count(), MAX_EMPTY_SERVICES + 1);
         empty(&mut imported, "web".to_owned());
-        imported.put(held("api"), service("api", b"2"));
-        assert!(imported.agrees_with(&message(1, service("api", b"2"), 0)));
+        imported.put(service_key("api"), service("api", b"2"));
+        assert!(imported.matches_proof(&message(1, service("api", b"2"), 0)));
     }
 
     #[test]
     fn tracking_of_emptied_services_is_bounded() {
-        let mut imported = Imported::default();
-        for number in 0..2 * MAX_EMPTY {
+        let mut imported = ImportedDigests::default();
+        for number in 0..2 * MAX_EMPTY_SERVICES {
             let name = number.to_string();
             let digest = service(&name, b"1");
-            imported.put(held(&name), digest);
-            imported.put(held(&name), NOTHING);
+            imported.put(service_key(&name), digest);
+            imported.put(service_key(&name), EMPTY_DIGEST);
         }
-        assert_eq!(imported.names(), MAX_EMPTY);
-        assert!(imported.agrees_with(&message(1, NOTHING, 0)));
+        assert_eq!(imported.tracked_count(), MAX_EMPTY_SERVICES);
+        assert!(imported.matches_proof(&message(1, EMPTY_DIGEST, 0)));
     }
 
     #[test]
     fn unlisting_a_service_drops_its_proxy() {
-        let mut imported = holding(&[("web", b"1"), ("web-sidecar-proxy", b"2"), ("api", b"3")]);
+        let mut imported =
+            imported_with(&[("web", b"1"), ("web-sidecar-proxy", b"2"), ("api", b"3")]);
         imported.retain(&list(&["api"]));
-        assert!(imported.agrees_with(&message(1, service("api", b"3"), 0)));
+        assert!(imported.matches_proof(&message(1, service("api", b"3"), 0)));
     }
 }

@@ -7,11 +7,11 @@ use std::collections::BTreeSet;
 
 use model::QualifiedName;
 
-use crate::{PeerList, identity::proxy_of};
+use crate::{PeerList, identity::qualified_proxy_name};
 
 /// Maximum number of individually tracked names. Beyond this, the next list is compared with
 /// everything.
-const MAX_NAMES: usize = 4_096;
+const MAX_TRACKED_NAMES: usize = 4_096;
 
 /// Tracks the successive lists of one stream, by [folded](QualifiedName::folded) name. Must be
 /// replaced with a new `Pruning` after a removal fails.
@@ -28,8 +28,10 @@ impl Pruning {
     }
 
     /// Records that a service was received.
-    pub(crate) fn hold(&mut self, folded: &QualifiedName) {
-        if self.unlisted.len() <= MAX_NAMES && self.list().is_some_and(|list| !list.keeps(folded)) {
+    pub(crate) fn record_import(&mut self, folded: &QualifiedName) {
+        if self.unlisted.len() <= MAX_TRACKED_NAMES
+            && self.list().is_some_and(|list| !list.keeps(folded))
+        {
             self.unlisted.insert(folded.clone());
         }
     }
@@ -38,14 +40,14 @@ impl Pruning {
     /// name may be affected.
     pub(crate) fn advance(&mut self, list: &PeerList) -> Option<BTreeSet<QualifiedName>> {
         let mut names = std::mem::take(&mut self.unlisted);
-        let before = self.list.replace(list.clone())?;
-        for name in before.difference(list) {
-            if names.len() > MAX_NAMES {
+        let previous = self.list.replace(list.clone())?;
+        for name in previous.difference(list) {
+            if names.len() > MAX_TRACKED_NAMES {
                 break;
             }
-            names.extend([name.clone(), proxy_of(name)]);
+            names.extend([name.clone(), qualified_proxy_name(name)]);
         }
-        (names.len() <= MAX_NAMES).then_some(names)
+        (names.len() <= MAX_TRACKED_NAMES).then_some(names)
     }
 }
 
@@ -54,7 +56,7 @@ mod tests {
     use super::*;
 
     fn numbered(count: usize) -> impl Iterator<Item = QualifiedName> {
-        (0..count).map(|number| QualifiedName::plain(&number.to_string()))
+        (0..count).map(|number| QualifiedName::in_default_namespace(&number.to_string()))
     }
 
     #[test]
@@ -62,10 +64,11 @@ mod tests {
         let mut pruning = Pruning::default();
         assert_eq!(pruning.advance(&numbered(1_000).collect()), None);
         for name in ["7", "7-sidecar-proxy", "unlisted"] {
-            pruning.hold(&QualifiedName::plain(name));
+            pruning.record_import(&QualifiedName::in_default_namespace(name));
         }
         let shorter = numbered(999).collect();
-        let expected = ["999", "999-sidecar-proxy", "unlisted"].map(QualifiedName::plain);
+        let expected =
+            ["999", "999-sidecar-proxy", "unlisted"].map(QualifiedName::in_default_namespace);
         assert_eq!(pruning.advance(&shorter), Some(expected.into()));
         assert_eq!(pruning.advance(&shorter), Some([].into()));
     }
@@ -74,9 +77,9 @@ mod tests {
     fn falls_back_to_full_comparison_above_limit() {
         let (mut pruning, empty) = (Pruning::default(), PeerList::default());
         pruning.advance(&empty);
-        numbered(2 * MAX_NAMES).for_each(|name| pruning.hold(&name));
-        assert_eq!(pruning.unlisted.len(), MAX_NAMES + 1);
+        numbered(2 * MAX_TRACKED_NAMES).for_each(|name| pruning.record_import(&name));
+        assert_eq!(pruning.unlisted.len(), MAX_TRACKED_NAMES + 1);
         assert_eq!(pruning.advance(&empty), None);
-        assert_eq!(pruning.advance(&numbered(MAX_NAMES).collect()), None);
+        assert_eq!(pruning.advance(&numbered(MAX_TRACKED_NAMES).collect()), None);
     }
 }

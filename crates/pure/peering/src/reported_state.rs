@@ -2,11 +2,11 @@
 
 use model::PeeringState;
 
-use crate::{LinkStatus, Verified};
+use crate::{LinkStatus, VerifiedProof};
 
 /// Time since the last frame within which a peer counts as active (three heartbeats), in
 /// milliseconds.
-pub const FRESH_MS: u64 = 45_000;
+pub const ACTIVE_WINDOW_MS: u64 = 45_000;
 
 /// The leader's in-memory record of one peering's streams.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -16,70 +16,71 @@ pub struct StreamRecord {
     /// Status of the current stream, or else the last one.
     pub link: Option<LinkStatus>,
     /// The latest proof that the imported rows are current, from this or an earlier stream.
-    pub verified: Option<Verified>,
+    pub verified: Option<VerifiedProof>,
     /// The previous proof, which applies to rows read before the latest one arrived.
-    pub verified_before: Option<Verified>,
+    pub previous_verified: Option<VerifiedProof>,
     /// Error that ended the last stream; `None` initially and after a clean end. Retained on a new
     /// stream until the peer's first frame.
-    pub broken: Option<String>,
+    pub last_error: Option<String>,
     /// Start of the current outage, in milliseconds: the last frame before the stream broke, or the
     /// first failed dial. `None` while connected.
-    pub missed_since: Option<u64>,
+    pub down_since: Option<u64>,
     /// Number of streams on which the peer has sent a frame.
-    pub streams_heard: u64,
+    pub established_streams: u64,
 }
 
 /// Connection event raised by the peer's first frame on a new stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Arrival {
+pub enum ConnectEvent {
     /// The peer connected with no preceding outage.
     Connected,
     /// The peer reconnected after an outage.
-    Back {
+    Reconnected {
         /// Duration of the outage, in milliseconds.
-        after: u64,
+        downtime_ms: u64,
     },
 }
 
 impl StreamRecord {
     /// Records the status of a new or changed stream. Returns an event on the peer's first frame.
-    pub fn update(&mut self, status: &LinkStatus) -> Option<Arrival> {
-        let is_known = |link: &LinkStatus| {
-            link.connected_at == status.connected_at && link.last_heard_any.is_some()
+    pub fn update(&mut self, status: &LinkStatus) -> Option<ConnectEvent> {
+        let is_same_active_stream = |link: &LinkStatus| {
+            link.connected_at == status.connected_at && link.last_frame.is_some()
         };
-        let was_heard = self.connected && self.link.as_ref().is_some_and(is_known);
-        let arrival = status.last_heard_any.filter(|_| !was_heard).map(|heard| {
-            self.streams_heard += 1;
-            let missed = self.missed_since.take();
-            missed.map_or(Arrival::Connected, |since| Arrival::Back {
-                after: heard.saturating_sub(since),
+        let was_established =
+            self.connected && self.link.as_ref().is_some_and(is_same_active_stream);
+        let event = status.last_frame.filter(|_| !was_established).map(|last_frame| {
+            self.established_streams += 1;
+            let down_since = self.down_since.take();
+            down_since.map_or(ConnectEvent::Connected, |since| ConnectEvent::Reconnected {
+                downtime_ms: last_frame.saturating_sub(since),
             })
         });
         self.connected = true;
-        if status.last_heard_any.is_some() {
-            self.broken = None;
+        if status.last_frame.is_some() {
+            self.last_error = None;
         }
         if status.verified.is_some() && status.verified != self.verified {
-            self.verified_before = self.verified;
+            self.previous_verified = self.verified;
             self.verified = status.verified;
         }
         self.link = Some(status.clone());
-        arrival
+        event
     }
 
     /// Records the end of the stream; `error` is `None` for a clean end.
-    pub fn ended(&mut self, error: Option<String>, now: u64) {
+    pub fn on_stream_end(&mut self, error: Option<String>, now: u64) {
         self.connected = false;
         if error.is_some() {
-            let heard = self.link.as_ref().and_then(|link| link.last_heard_any);
-            self.missed(heard.unwrap_or(now));
+            let last_frame = self.link.as_ref().and_then(|link| link.last_frame);
+            self.mark_down(last_frame.unwrap_or(now));
         }
-        self.broken = error;
+        self.last_error = error;
     }
 
     /// Records the start of an outage, unless one is already recorded.
-    pub fn missed(&mut self, since: u64) {
-        self.missed_since.get_or_insert(since);
+    pub fn mark_down(&mut self, since: u64) {
+        self.down_since.get_or_insert(since);
     }
 }
 
@@ -105,13 +106,13 @@ pub fn reported_state(
     if !stored.is_live() {
         return stored;
     }
-    let fresh = |at: u64| now.saturating_sub(at) <= FRESH_MS;
-    let is_missed = record.broken.is_some() || (had_stream && record.link.is_none());
-    let failing_or_stored = if is_missed { PeeringState::Failing } else { stored };
+    let fresh = |at: u64| now.saturating_sub(at) <= ACTIVE_WINDOW_MS;
+    let is_down = record.last_error.is_some() || (had_stream && record.link.is_none());
+    let failing_or_stored = if is_down { PeeringState::Failing } else { stored };
     match record.link.as_ref().filter(|_| record.connected) {
         None => failing_or_stored,
-        Some(link) => match link.last_heard_any {
-            Some(heard) if fresh(heard) => PeeringState::Active,
+        Some(link) => match link.last_frame {
+            Some(last_frame) if fresh(last_frame) => PeeringState::Active,
             None if fresh(link.connected_at) => failing_or_stored,
             _ => PeeringState::Failing,
         },
@@ -124,9 +125,9 @@ mod tests {
 
     const STORED: PeeringState = PeeringState::Establishing;
 
-    fn stream(connected_at: u64, last_heard_any: Option<u64>) -> StreamRecord {
+    fn stream(connected_at: u64, last_frame: Option<u64>) -> StreamRecord {
         let mut record = StreamRecord::default();
-        record.update(&LinkStatus { connected_at, last_heard_any, ..LinkStatus::default() });
+        record.update(&LinkStatus { connected_at, last_frame, ..LinkStatus::default() });
         record
     }
 
@@ -163,24 +164,24 @@ mod tests {
     #[test]
     fn broken_stream_is_failing_until_next_frame() {
         let mut record = stream(1_000, Some(2_000));
-        record.ended(Some("heartbeat timeout".into()), 2_001);
+        record.on_stream_end(Some("heartbeat timeout".into()), 2_001);
         assert_eq!(reported_state(STORED, &record, false, 2_001), PeeringState::Failing);
         record.update(&LinkStatus { connected_at: 9_000, ..LinkStatus::default() });
         assert_eq!(reported_state(STORED, &record, false, 9_001), PeeringState::Failing);
-        assert_eq!(record.broken.as_deref(), Some("heartbeat timeout"));
+        assert_eq!(record.last_error.as_deref(), Some("heartbeat timeout"));
         record.update(&LinkStatus {
             connected_at: 9_000,
-            last_heard_any: Some(9_002),
+            last_frame: Some(9_002),
             ..LinkStatus::default()
         });
         assert_eq!(reported_state(STORED, &record, false, 9_003), PeeringState::Active);
-        assert_eq!(record.broken, None);
+        assert_eq!(record.last_error, None);
     }
 
     #[test]
     fn reports_stored_state_after_clean_end() {
         let mut record = stream(1_000, Some(2_000));
-        record.ended(None, 2_001);
+        record.on_stream_end(None, 2_001);
         assert_eq!(reported_state(STORED, &record, false, 2_001), STORED);
     }
 
@@ -207,20 +208,20 @@ mod tests {
     #[test]
     fn reports_one_event_per_stream_with_outage_duration() {
         let mut record = StreamRecord::default();
-        let at = |connected_at, heard| LinkStatus {
+        let at = |connected_at, last_frame| LinkStatus {
             connected_at,
-            last_heard_any: heard,
+            last_frame,
             ..LinkStatus::default()
         };
         assert_eq!(record.update(&at(1_000, None)), None);
-        assert_eq!(record.update(&at(1_000, Some(1_100))), Some(Arrival::Connected));
+        assert_eq!(record.update(&at(1_000, Some(1_100))), Some(ConnectEvent::Connected));
         assert_eq!(record.update(&at(1_000, Some(5_000))), None);
-        record.ended(Some("reset".into()), 95_000);
-        record.missed(96_000);
-        assert_eq!(record.missed_since, Some(5_000));
+        record.on_stream_end(Some("reset".into()), 95_000);
+        record.mark_down(96_000);
+        assert_eq!(record.down_since, Some(5_000));
         assert_eq!(record.update(&at(100_000, None)), None);
-        let back = Arrival::Back { after: 96_000 };
+        let back = ConnectEvent::Reconnected { downtime_ms: 96_000 };
         assert_eq!(record.update(&at(100_000, Some(101_000))), Some(back));
-        assert_eq!((record.missed_since, record.streams_heard), (None, 2));
+        assert_eq!((record.down_since, record.established_streams), (None, 2));
     }
 }

@@ -3,7 +3,7 @@
 use wire::type_url;
 
 /// Protobuf field number of `ExportedService.Nodes` and `ExportedServiceList.Services`.
-pub(crate) const ENTRIES: u32 = 1;
+pub(crate) const ENTRIES_FIELD: u32 = 1;
 
 /// Type of a replicated resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

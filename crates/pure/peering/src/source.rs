@@ -17,9 +17,9 @@ pub trait ExportSource {
     /// an unlisted name.
     fn services(&self) -> Vec<Str>;
 
-    /// Returns the subset of [`Self::services`] whose lowercase form is in `wanted`, in the same
+    /// Returns the subset of [`Self::services`] whose lowercase form is in `names`, in the same
     /// order.
-    fn services_among(&self, wanted: &BTreeSet<Str>) -> Vec<Str>;
+    fn services_among(&self, names: &BTreeSet<Str>) -> Vec<Str>;
 
     /// Returns `true` if the exported `service` gets a synthetic proxy. Always `false` if Connect
     /// is disabled.

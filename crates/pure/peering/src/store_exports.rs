@@ -20,27 +20,27 @@ pub struct StoreExports<'s> {
     /// `true` if the service mesh is enabled. Otherwise there are no synthetic proxies.
     pub connect: bool,
     /// If `true`, no services are exported, regardless of the store.
-    pub held_back: bool,
+    pub suspended: bool,
     /// Reads the `host:port` addresses of the local servers from the store.
     pub server_addresses: fn(&Store) -> Vec<String>,
 }
 
 impl StoreExports<'_> {
     /// Converts a wire name to a store name.
-    fn stored(&self, name: &str) -> QualifiedName {
+    fn store_name(&self, name: &str) -> QualifiedName {
         let ServiceName { namespace, name, .. } = ServiceName::parse(name, self.partition);
         QualifiedName { namespace, name }
     }
 
     /// Converts exported names to their wire form.
-    fn listed(&self, names: Vec<QualifiedName>) -> Vec<Str> {
-        if self.held_back {
+    fn wire_names(&self, names: Vec<QualifiedName>) -> Vec<Str> {
+        if self.suspended {
             return Vec::new();
         }
         // Skip names with slashes that would parse as an unexported service in another namespace.
         let unambiguous = |name: QualifiedName| {
-            let text = sent(self.partition, name.clone());
-            (!text.contains('/') || self.stored(&text) == name).then_some(text)
+            let text = wire_name(self.partition, name.clone());
+            (!text.contains('/') || self.store_name(&text) == name).then_some(text)
         };
         names.into_iter().filter_map(unambiguous).collect()
     }
@@ -48,24 +48,24 @@ impl StoreExports<'_> {
 
 impl ExportSource for StoreExports<'_> {
     fn services(&self) -> Vec<Str> {
-        self.listed(Reader::new(&self.store).exports_to(self.partition, self.peer_name))
+        self.wire_names(Reader::new(&self.store).exports_to(self.partition, self.peer_name))
     }
 
-    fn services_among(&self, wanted: &BTreeSet<Str>) -> Vec<Str> {
-        let stored = wanted.iter().map(|name| self.stored(name)).collect();
+    fn services_among(&self, requested: &BTreeSet<Str>) -> Vec<Str> {
+        let stored = requested.iter().map(|name| self.store_name(name)).collect();
         let found = Reader::new(&self.store).exports_among(self.partition, self.peer_name, &stored);
-        let mut names = self.listed(found);
+        let mut names = self.wire_names(found);
         // A requested name with slashes may have resolved to a different service.
-        names.retain(|name| wanted.contains(name.to_lowercase().as_str()));
+        names.retain(|name| requested.contains(name.to_lowercase().as_str()));
         names
     }
 
     fn is_proxied(&self, service: &str) -> bool {
-        self.connect && self.store.has_proxy(self.partition, &self.stored(service))
+        self.connect && self.store.has_proxy(self.partition, &self.store_name(service))
     }
 
     fn instances(&self, service: &str) -> Vec<CheckServiceNode> {
-        Reader::new(&self.store).exported_instances(self.partition, &self.stored(service))
+        Reader::new(&self.store).exported_instances(self.partition, &self.store_name(service))
     }
 
     fn gateways(&self) -> Option<Vec<CheckServiceNode>> {
@@ -73,7 +73,7 @@ impl ExportSource for StoreExports<'_> {
     }
 
     fn sidecars(&self, service: &str) -> Vec<CheckServiceNode> {
-        Reader::new(&self.store).sidecars(self.partition, &self.stored(service))
+        Reader::new(&self.store).sidecars(self.partition, &self.store_name(service))
     }
 
     fn protocol(&self, _service: &str) -> String {
@@ -103,15 +103,15 @@ impl ExportSource for StoreExports<'_> {
 impl ExportsChanged {
     /// Translates the exports affected by a batch of store changes, ending at `index`, into wire
     /// names.
-    pub fn of(partition: &str, index: u64, affected: Affected) -> Self {
-        let all_sent =
-            |names: BTreeSet<_>| names.into_iter().map(|name| sent(partition, name)).collect();
+    pub fn from_affected(partition: &str, index: u64, affected: Affected) -> Self {
+        let to_wire =
+            |names: BTreeSet<_>| names.into_iter().map(|name| wire_name(partition, name)).collect();
         Self {
             index,
             list: affected.list,
-            relisted: all_sent(affected.relisted),
-            names: all_sent(affected.services),
-            regrouped: all_sent(affected.regrouped),
+            list_names: to_wire(affected.relisted),
+            names: to_wire(affected.services),
+            membership_changed: to_wire(affected.regrouped),
             gateways: affected.gateways,
             bundle: affected.roots,
             addresses: affected.addresses,
@@ -123,12 +123,12 @@ impl ExportsChanged {
     pub fn everything(store: &Store, partition: &str, peer_name: &str) -> Self {
         let names = Reader::new(store).exports_to(partition, peer_name);
         let folded = names.iter().map(QualifiedName::folded).collect();
-        Self::of(partition, store.index(), Affected::everything(folded))
+        Self::from_affected(partition, store.index(), Affected::everything(folded))
     }
 }
 
 /// Converts a store name to its wire form.
-fn sent(partition: &str, QualifiedName { namespace, name }: QualifiedName) -> Str {
+fn wire_name(partition: &str, QualifiedName { namespace, name }: QualifiedName) -> Str {
     if &*namespace == DEFAULT {
         return name;
     }
@@ -192,7 +192,7 @@ mod tests {
             let request_id = RequestId(index, 1);
             let envelope = Envelope { format: FORMAT, now: index, request_id, command };
             let applied = store.apply(index, &envelope);
-            assert!(!matches!(applied.reply, state::Reply::Refused(_)), "{applied:?}");
+            assert!(!matches!(applied.reply, state::Reply::Rejected(_)), "{applied:?}");
         }
         let exports = StoreExports {
             store: Arc::new(store),
@@ -200,12 +200,12 @@ mod tests {
             partition: "default",
             peer_name: "east",
             connect: true,
-            held_back: false,
+            suspended: false,
             server_addresses: |_| Vec::new(),
         };
         assert_eq!(exports.services(), ["web".into()]);
-        let wanted = ["web", "default/team/secret"].map(Str::from).into();
-        assert_eq!(exports.services_among(&wanted), ["web".into()]);
+        let requested = ["web", "default/team/secret"].map(Str::from).into();
+        assert_eq!(exports.services_among(&requested), ["web".into()]);
         assert_eq!(exports.services_among(&["x/default/web".into()].into()), []);
     }
 }

@@ -23,28 +23,28 @@ impl Termination {
 
     /// Returns the next attempt. A zero delay marks the start of a new round of retries.
     pub fn next_write(&self) -> WriteAttempt {
-        WriteAttempt::after(self.failures, self.command.clone())
+        WriteAttempt::after_failures(self.failures, self.command.clone())
     }
 
     /// Handles the result of an attempt. Returns `true` once the termination is committed.
     ///
     /// # Errors
     /// Fails if the command was rejected. The stream ends with this message.
-    pub fn written(&mut self, result: Result<(), WriteError>) -> Result<bool, String> {
+    pub fn on_write_result(&mut self, result: Result<(), WriteError>) -> Result<bool, String> {
         match result {
             Ok(()) => Ok(true),
-            Err(WriteError::Unable(_)) => {
+            Err(WriteError::Transient(_)) => {
                 self.failures = self.failures.saturating_add(1);
                 Ok(false)
             }
-            Err(refused) => Err(refused.to_string()),
+            Err(rejected) => Err(rejected.to_string()),
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use state::Refusal;
+    use state::ApplyError;
 
     use super::*;
 
@@ -56,17 +56,17 @@ mod tests {
             let WriteAttempt { wait, command } = termination.next_write();
             assert_eq!(command, Command::PeeringTerminate { id: "id".into(), epoch: Some(7) });
             waits.push(wait.as_millis());
-            let full = WriteError::Unable("the disk is full".into());
-            assert_eq!(termination.written(Err(full)), Ok(false));
+            let full = WriteError::Transient("the disk is full".into());
+            assert_eq!(termination.on_write_result(Err(full)), Ok(false));
         }
         assert_eq!(waits, [0, 100, 200, 400, 800, 1_600, 0, 100]);
-        assert_eq!(termination.written(Ok(())), Ok(true));
+        assert_eq!(termination.on_write_result(Ok(())), Ok(true));
     }
 
     #[test]
     fn does_not_retry_rejected_termination() {
         let mut termination = Termination::new("id".into(), 7);
-        let stale = termination.written(Err(Refusal::StaleEpoch.into()));
-        assert_eq!(stale, Err(Refusal::StaleEpoch.to_string()));
+        let stale = termination.on_write_result(Err(ApplyError::StaleEpoch.into()));
+        assert_eq!(stale, Err(ApplyError::StaleEpoch.to_string()));
     }
 }

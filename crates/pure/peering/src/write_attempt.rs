@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use state::{Command, Refusal};
+use state::{ApplyError, Command};
 
 /// Delay before each attempt to commit a command, in milliseconds; about three seconds in total.
-pub(crate) const ATTEMPT_WAITS_MS: [u64; 6] = [0, 100, 200, 400, 800, 1_600];
+pub(crate) const RETRY_DELAYS_MS: [u64; 6] = [0, 100, 200, 400, 800, 1_600];
 
 /// A command for the server to commit.
 #[derive(Clone, Debug, PartialEq)]
@@ -18,8 +18,8 @@ pub struct WriteAttempt {
 impl WriteAttempt {
     /// Returns the attempt that follows `failures` failed ones. The schedule wraps around after its
     /// last delay.
-    pub(crate) fn after(failures: usize, command: Command) -> Self {
-        let wait = ATTEMPT_WAITS_MS.get(failures % ATTEMPT_WAITS_MS.len()).copied();
+    pub(crate) fn after_failures(failures: usize, command: Command) -> Self {
+        let wait = RETRY_DELAYS_MS.get(failures % RETRY_DELAYS_MS.len()).copied();
         Self { wait: Duration::from_millis(wait.unwrap_or(0)), command }
     }
 }
@@ -29,11 +29,11 @@ impl WriteAttempt {
 pub enum WriteError {
     /// The store rejected the command. A retry would fail too.
     #[error(transparent)]
-    Refused(#[from] Refusal),
+    Rejected(#[from] ApplyError),
     /// The command exceeds the maximum size of a Raft log entry.
     #[error("{0}")]
     TooLarge(String),
     /// A transient failure, such as no leader, write overload or a full disk. A retry may succeed.
     #[error("{0}")]
-    Unable(String),
+    Transient(String),
 }

@@ -4,7 +4,7 @@ use auth::{Method, check_binding_rule};
 use model::{
     Tenancy,
     acl::{AuthMethod, BindingRule, Policy},
-    shown,
+    sanitize_name,
 };
 
 use crate::{Store, keys::acl_key};
@@ -40,8 +40,8 @@ pub fn acl_warnings(store: &Store) -> Vec<String> {
 /// checked.
 pub(crate) fn binding_rule_warning(store: &Store, rule: &BindingRule) -> Option<String> {
     let method = acl_key(&rule.tenancy(), &rule.auth_method.to_lowercase());
-    let method = Method::of(store.acl_auth_methods.get(&method)?).ok()?;
-    let error = check_binding_rule(rule, method.blank()).err()?;
+    let method = Method::parse(store.acl_auth_methods.get(&method)?).ok()?;
+    let error = check_binding_rule(rule, method.blank_attributes()).err()?;
     Some(format!(
         "the binding rule {} of {}: it grants nothing, and may fail logins, until it is updated: {}",
         ascii(&rule.id),
@@ -79,8 +79,8 @@ pub(crate) fn policy_warning(policy: &Policy) -> Option<String> {
     Some(format!("{}: {first}{more}", title("policy", &policy.name, &policy.tenancy())))
 }
 
-fn title(noun: &str, name: &str, tenancy: &Tenancy) -> String {
-    let title = format!("the {noun} \"{}\"", shown(name).escape_default());
+fn title(type_name: &str, name: &str, tenancy: &Tenancy) -> String {
+    let title = format!("the {type_name} \"{}\"", sanitize_name(name).escape_default());
     if *tenancy == Tenancy::default() { title } else { format!("{title} of {tenancy}") }
 }
 

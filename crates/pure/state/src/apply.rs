@@ -12,16 +12,16 @@ mod ca;
 pub(crate) mod catalog;
 mod checks;
 mod config;
-mod config_law;
 mod config_rows;
+mod config_validation;
 mod coordinates;
-pub mod farewell;
+mod derived_indexes;
 mod import;
 mod import_budget;
 mod kv;
-mod later_indexes;
 pub mod node_ids;
 pub mod peering;
+pub mod peering_tombstones;
 mod prepared_query;
 pub mod restore;
 mod restored_delays;
@@ -41,7 +41,7 @@ pub use import_budget::MAX_PEER_BYTES;
 
 use self::transaction::Transaction;
 use crate::{
-    Command, Envelope, Refusal, Reply, Store, apply_version::VIRTUAL_ADDRESSES, tracker::Touched,
+    ApplyError, Command, Envelope, Reply, Store, apply_version::VIRTUAL_ADDRESSES, tracker::Touched,
 };
 
 /// Outcome of applying a command.
@@ -70,23 +70,26 @@ impl Store {
     ) -> Applied {
         self.index = index.saturating_add(self.shift);
         self.now = self.now.max(envelope.now);
-        if let Some(reply) = self.replies.of(envelope.request_id) {
+        if let Some(reply) = self.replies.get(envelope.request_id) {
             return Applied { reply: reply.clone(), touched: Vec::new() };
         }
-        let is_refused_first = envelope.command.is_refused_first();
+        let validates_before_writing = envelope.command.validates_before_writing();
         // Debug builds always take the rollback copy, to assert that such commands wrote nothing.
-        let before = (cfg!(debug_assertions) || !is_refused_first).then(|| self.clone());
+        let before = (cfg!(debug_assertions) || !validates_before_writing).then(|| self.clone());
         let mut transaction = Transaction { wall_clock, ..Transaction::new(self) };
         let result = run(&mut transaction, &envelope.command);
         let touched = transaction.touched;
         let applied = match result {
             Ok(reply) => Applied { reply, touched },
-            Err(refusal) => {
+            Err(error) => {
                 if let Some(before) = before {
-                    debug_assert!(!is_refused_first || self.has_tables_of(&before), "{refusal}");
+                    debug_assert!(
+                        !validates_before_writing || self.has_tables_of(&before),
+                        "{error}"
+                    );
                     *self = before;
                 }
-                Applied { reply: Reply::Refused(refusal), touched: Vec::new() }
+                Applied { reply: Reply::Rejected(error), touched: Vec::new() }
             }
         };
         self.replies.remember(self.index, self.now, envelope.request_id, applied.reply.clone());
@@ -98,7 +101,7 @@ impl Command {
     /// Returns `true` if the command can only be rejected before its first write. It then needs no
     /// rollback copy, so copy-on-write table nodes are cloned once per batch instead of once per
     /// command.
-    const fn is_refused_first(&self) -> bool {
+    const fn validates_before_writing(&self) -> bool {
         matches!(
             self,
             Self::KvPut { .. }
@@ -114,7 +117,7 @@ impl Command {
     }
 }
 
-fn run(tx: &mut Transaction<'_>, command: &Command) -> Result<Reply, Refusal> {
+fn run(tx: &mut Transaction<'_>, command: &Command) -> Result<Reply, ApplyError> {
     match command {
         Command::Register(registration) => catalog::register(tx, registration.clone()),
         Command::Deregister(deregistration) => catalog::deregister(tx, deregistration),
@@ -197,9 +200,9 @@ fn run(tx: &mut Transaction<'_>, command: &Command) -> Result<Reply, Refusal> {
         Command::RaiseApplyVersion { version } => {
             let before = tx.store.apply_version;
             tx.store.apply_version = before.max(*version);
-            config_rows::settle_gateways(tx);
+            config_rows::reconcile_gateways(tx);
             if before < VIRTUAL_ADDRESSES {
-                virtual_address_sync::draw_all_virtual_addresses(tx);
+                virtual_address_sync::allocate_all(tx);
             }
             Ok(Reply::Done)
         }

@@ -8,7 +8,7 @@ pub const APPLY_VERSION: u32 = 5;
 
 /// First version in which a deleted peering leaves a tombstone until the peer is notified, and a
 /// terminated peering's name can be reused.
-pub(crate) const FAREWELLS: u32 = 3;
+pub(crate) const PEERING_TOMBSTONES: u32 = 3;
 
 /// First version in which API gateways and routes have a status, and ingress gateways are
 /// revalidated when their services' protocols change.

@@ -28,8 +28,8 @@ const SUMS: &str = "SHA256SUMS";
 
 /// `Version` of Proconsul archives. Consul, which writes 1, rejects it up front; an unreadable
 /// `state.bin` would otherwise stop its servers permanently.
-const OURS: u64 = 2;
-const OFFICIAL: u64 = 1;
+const NATIVE_VERSION: u64 = 2;
+const CONSUL_VERSION: u64 = 1;
 
 /// Contents of `meta.json`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -54,11 +54,11 @@ impl ArchiveMeta {
         let meta: Self = serde_json::from_slice(json)
             .map_err(|_| ArchiveError::Damaged(format!("{META} is not valid archive metadata")))?;
         if meta.size != size {
-            let why = format!("{STATE} has {size} bytes instead of {}", meta.size);
-            return Err(ArchiveError::Damaged(why));
+            let reason = format!("{STATE} has {size} bytes instead of {}", meta.size);
+            return Err(ArchiveError::Damaged(reason));
         }
         match meta.version {
-            OURS | OFFICIAL => Ok(meta),
+            NATIVE_VERSION | CONSUL_VERSION => Ok(meta),
             other => Err(ArchiveError::Version(other)),
         }
     }
@@ -79,12 +79,12 @@ impl Archive {
 
     /// Verifies and opens an archive of any size for inspection.
     pub fn open(packed: Box<dyn ArchiveSource>) -> Result<Self, ArchiveError> {
-        Self::within(Limits::NONE, packed)
+        Self::open_with_limits(Limits::NONE, packed)
     }
 
     /// Verifies and opens an archive for a restore, enforcing [`MAX_STATE_BYTES`].
     pub fn open_for_restore(packed: Box<dyn ArchiveSource>) -> Result<Self, ArchiveError> {
-        Self::within(Limits::RESTORE, packed)
+        Self::open_with_limits(Limits::RESTORE, packed)
     }
 
     /// Like [`Self::open_for_restore`], for an archive in memory. Copies the bytes.
@@ -92,17 +92,23 @@ impl Archive {
         Self::open_for_restore(Box::new(packed.to_vec()))
     }
 
-    fn within(limits: Limits, packed: Box<dyn ArchiveSource>) -> Result<Self, ArchiveError> {
-        let mut reader = packed.open().map_err(|error| ArchiveError::broken(&error))?;
+    fn open_with_limits(
+        limits: Limits,
+        packed: Box<dyn ArchiveSource>,
+    ) -> Result<Self, ArchiveError> {
+        let mut reader = packed.open().map_err(|error| ArchiveError::from_io(&error))?;
         let meta = verify::verify(&mut reader, limits)?;
         drop(reader);
         Ok(Self { meta, state: Box::new(PackedState(packed)) })
     }
 
     /// Builds an archive from unpacked members, as found in a server's data directory.
-    pub fn of(meta: &[u8], state: impl ArchiveSource + 'static) -> Result<Self, ArchiveError> {
+    pub fn from_parts(
+        meta: &[u8],
+        state: impl ArchiveSource + 'static,
+    ) -> Result<Self, ArchiveError> {
         let size = state.open().and_then(|mut reader| io::copy(&mut reader, &mut io::sink()));
-        let size = size.map_err(|error| ArchiveError::broken(&error))?;
+        let size = size.map_err(|error| ArchiveError::from_io(&error))?;
         Ok(Self { meta: ArchiveMeta::read(meta, size)?, state: Box::new(state) })
     }
 
@@ -112,7 +118,7 @@ impl Archive {
 
     /// Converts the archive into a store, with warnings.
     pub fn restored(&self) -> Result<Restored, ArchiveError> {
-        if self.meta.version == OFFICIAL {
+        if self.meta.version == CONSUL_VERSION {
             return adopt(self.meta.index, &*self.state);
         }
         let store = read_store(&*self.state)?;
@@ -120,7 +126,7 @@ impl Archive {
         if store.apply_version() > APPLY_VERSION {
             return Err(ArchiveError::Newer);
         }
-        Ok(Restored { remarks: crate::acl_warnings(&store), store })
+        Ok(Restored { warnings: crate::acl_warnings(&store), store })
     }
 }
 
@@ -136,11 +142,11 @@ struct PackedState(Box<dyn ArchiveSource>);
 impl ArchiveSource for PackedState {
     fn open(&self) -> io::Result<Box<dyn Read + '_>> {
         let mut plain = GzDecoder::new(self.0.open()?);
-        while let Some(head) = tar::next(&mut plain)? {
-            if head.is_file && head.name == STATE {
-                return Ok(Box::new(plain.take(head.size)));
+        while let Some(header) = tar::next(&mut plain)? {
+            if header.is_file && header.name == STATE {
+                return Ok(Box::new(plain.take(header.size)));
             }
-            tar::skip(&mut plain, head.size)?;
+            tar::skip(&mut plain, header.size)?;
         }
         Err(io::ErrorKind::UnexpectedEof.into())
     }

@@ -19,20 +19,20 @@ pub(crate) fn typical_name(store: &Store, service: &Key) -> Option<QualifiedName
 }
 
 /// Fills the derived tables if they are empty, as after a snapshot of an earlier release.
-pub(crate) fn fill_later_indexes(store: &mut Store) {
+pub(crate) fn fill_derived_indexes(store: &mut Store) {
     store.config_index.refresh(&store.config);
     fill_node_id_index(store);
-    if store.checks_by_status.is_new() {
+    if store.checks_by_status.is_pristine() {
         // Earlier deletions are unknown, so no result may have an index below the newest change.
-        store.checks_by_status.floor = store.checks.newest();
+        store.checks_by_status.floor = store.checks.max_index();
         for (key, row) in &store.checks.rows {
             let Some([partition, peer, node, ..]) = key.parts_exact::<5>() else { continue };
             let scope = Scope { partition: partition.into(), peer: peer.into() };
             store.checks_by_status.put(row.index, status_key(&scope, &node, &row.value), ());
         }
     }
-    if store.service_names.is_new() {
-        store.service_names.floor = store.services.newest();
+    if store.service_names.is_pristine() {
+        store.service_names.floor = store.services.max_index();
         for (key, row) in &store.services.rows {
             let Some([partition, peer, ..]) = key.parts_exact::<5>() else { continue };
             let NodeService { namespace, service, kind, .. } = &*row.value;
@@ -50,7 +50,7 @@ pub(crate) fn fill_later_indexes(store: &mut Store) {
 
 /// Builds `nodes_by_id` after reading a snapshot that was written without it.
 fn fill_node_id_index(store: &mut Store) {
-    if !store.nodes_by_id.is_new() {
+    if !store.nodes_by_id.is_pristine() {
         return;
     }
     for (key, row) in &store.nodes.rows {

@@ -1,7 +1,7 @@
 //! Finds stored discovery chains that do not compile, such as those that an earlier release or
 //! Consul accepted above this release's limits.
 
-use model::{mesh::config_graph::broken_chains, shown};
+use model::{mesh::config_graph::broken_chains, sanitize_name};
 
 use crate::Store;
 
@@ -12,7 +12,7 @@ pub fn chain_warnings(store: &Store) -> Vec<String> {
     let warnings = broken.map(|(service, problem)| {
         let text = format!(
             "the config entries of the service \"{}\" are kept, but its discovery chain cannot be read until they are changed: {}",
-            shown(&service.to_string()),
+            sanitize_name(&service.to_string()),
             problem.0
         );
         text.replace(|letter: char| !letter.is_ascii() || letter.is_ascii_control(), "?")

@@ -16,7 +16,7 @@ use model::{
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
-use crate::Refusal;
+use crate::ApplyError;
 
 /// Default grace period for restored nodes whose agents have not joined, in milliseconds: one day.
 pub const NODE_GRACE: u64 = 24 * 60 * 60 * 1_000;
@@ -68,10 +68,7 @@ pub enum Command {
     /// Creates a session with a fresh ID.
     SessionCreate(Session),
     /// Destroys a session and releases its locks. An unknown session is not an error.
-    SessionDestroy {
-        tenancy: Tenancy,
-        id: Str,
-    },
+    SessionDestroy { tenancy: Tenancy, id: Str },
     /// Invalidates sessions whose TTL has expired.
     SessionsExpire {
         /// Tenancy and ID of each session.
@@ -85,14 +82,11 @@ pub enum Command {
         create: bool,
     },
     /// Deletes a prepared query. Rejected if it does not exist.
-    PreparedQueryDelete {
-        partition: Str,
-        id: Str,
-    },
+    PreparedQueryDelete { partition: Str, id: Str },
     /// Writes network coordinates. Unknown nodes are skipped.
     CoordinatesPut(Vec<NodeCoordinate>),
     /// Applies all operations atomically. Replies [`Reply::Results`], or is rejected with
-    /// [`Refusal::Txn`].
+    /// [`ApplyError::Txn`].
     Txn(Vec<TxnOperation>),
     /// Writes a config entry that the proposer has normalised.
     ConfigPut {
@@ -145,9 +139,7 @@ pub enum Command {
     },
     /// Marks a partition for deletion, which blocks writes to it. [`Self::TenancyCleanup`] removes
     /// its contents.
-    PartitionDelete {
-        name: Str,
-    },
+    PartitionDelete { name: Str },
     /// Creates or changes a namespace; indexes and `deleted_at` in it are ignored.
     NamespacePut {
         namespace: Namespace,
@@ -157,9 +149,7 @@ pub enum Command {
     },
     /// Marks a namespace for deletion, which blocks writes to it. [`Self::TenancyCleanup`] removes
     /// its contents.
-    NamespaceDelete {
-        tenancy: Tenancy,
-    },
+    NamespaceDelete { tenancy: Tenancy },
     /// Removes a batch of rows from a marked partition or namespace, and finally its own row.
     /// Replies `Bool(true)` if more remain.
     TenancyCleanup {
@@ -344,7 +334,7 @@ impl Command {
     /// Returns `true` if applying takes microseconds regardless of store size. Other commands may
     /// touch many rows even when small.
     #[must_use]
-    pub const fn is_brief(&self) -> bool {
+    pub const fn is_cheap(&self) -> bool {
         matches!(
             self,
             Self::KvPut { .. }
@@ -387,7 +377,8 @@ pub enum Reply {
     /// virtual IP, in which case nothing changed.
     Reassigned(Option<Vec<PeeredName>>),
     /// The command was rejected and changed nothing.
-    Refused(Refusal),
+    #[serde(rename = "Refused")]
+    Rejected(ApplyError),
 }
 
 /// Reply to a command that was not rejected.
@@ -406,14 +397,14 @@ pub enum Accepted {
 
 impl Reply {
     /// Converts the reply into a `Result`, with a rejection as the error.
-    pub fn accepted(self) -> Result<Accepted, Refusal> {
+    pub fn accepted(self) -> Result<Accepted, ApplyError> {
         match self {
             Self::Done => Ok(Accepted::Done),
             Self::Bool(done) => Ok(Accepted::Bool(done)),
             Self::Index(index) => Ok(Accepted::Index(index)),
             Self::Results(results) => Ok(Accepted::Results(results)),
             Self::Reassigned(others) => Ok(Accepted::Reassigned(others)),
-            Self::Refused(refusal) => Err(refusal),
+            Self::Rejected(error) => Err(error),
         }
     }
 }

@@ -32,13 +32,13 @@ struct Contents {
 
 impl ConfigIndex {
     /// Returns `true` if the index matches this version of the table.
-    pub(crate) fn is_of(&self, table: &Table<ConfigEntry>) -> bool {
+    pub(crate) fn is_current(&self, table: &Table<ConfigEntry>) -> bool {
         self.0.rows.ptr_eq(&table.rows)
     }
 
     /// Rebuilds the index if it is stale.
     pub(crate) fn refresh(&mut self, table: &Table<ConfigEntry>) {
-        if self.is_of(table) {
+        if self.is_current(table) {
             return;
         }
         let mut contents = Contents { rows: table.rows.clone(), groups: OrdMap::new() };
@@ -51,10 +51,10 @@ impl ConfigIndex {
 
     /// Updates the index after a write or removal of `key`, which must be the only change since it
     /// was current.
-    pub(crate) fn follow(&mut self, table: &Table<ConfigEntry>, key: &Key) {
+    pub(crate) fn update(&mut self, table: &Table<ConfigEntry>, key: &Key) {
         let contents = Arc::make_mut(&mut self.0);
         let before = std::mem::replace(&mut contents.rows, table.rows.clone());
-        for group in before.get(key).map(|row| groups_of(&row.value)).unwrap_or_default() {
+        for group in before.get(key).map(|row| entry_groups(&row.value)).unwrap_or_default() {
             contents.groups.remove(&(group, key.clone()));
         }
         if let Some(entry) = table.get(key) {
@@ -81,7 +81,7 @@ impl ConfigIndex {
 
 impl Contents {
     fn insert(&mut self, key: &Key, entry: &Arc<ConfigEntry>) {
-        for group in groups_of(entry) {
+        for group in entry_groups(entry) {
             self.groups.insert((group, key.clone()), Arc::clone(entry));
         }
     }
@@ -93,7 +93,7 @@ impl fmt::Debug for ConfigIndex {
     }
 }
 
-fn groups_of(entry: &ConfigEntry) -> Vec<Key> {
+fn entry_groups(entry: &ConfigEntry) -> Vec<Key> {
     let links = linked_services(entry).into_iter().map(|service| link(entry.kind(), &service));
     links.chain([Key::of(&[entry.kind()])]).collect()
 }

@@ -11,7 +11,7 @@ use crate::{Command, msgpack};
 pub const FORMAT: u16 = 1;
 
 /// Initial size of the encoding buffer, in bytes. Most commands fit.
-const USUAL_BYTES: usize = 1024;
+const INITIAL_CAPACITY: usize = 1024;
 
 /// Identifies a write across retries: a command with a known id is not applied again.
 #[derive(
@@ -53,9 +53,7 @@ pub enum StoredBytesError {
     #[error(
         "stored command \"{name}\" is not known to this release; start the newer release again"
     )]
-    UnknownCommand {
-        name: String,
-    },
+    UnknownCommand { name: String },
     /// Written by a newer release.
     #[error(
         "stored command has format {found}, this release reads up to {FORMAT}; start the newer release again"
@@ -86,7 +84,7 @@ impl Envelope {
     ) -> Result<Vec<u8>, StoredBytesError> {
         let Self { format, now, request_id, ref command } = *self;
         let stored = Stored { format, now, request_id, command, wall_clock };
-        msgpack::write(Vec::with_capacity(USUAL_BYTES), &stored)
+        msgpack::write(Vec::with_capacity(INITIAL_CAPACITY), &stored)
             .map_err(|error| StoredBytesError::Damaged(error.to_string()))
     }
 
@@ -152,33 +150,34 @@ mod tests {
 
     /// An envelope as a future release might write it.
     #[derive(Serialize)]
-    struct Later<C> {
+    struct FutureEnvelope<C> {
         format: u16,
         now: u64,
         request_id: RequestId,
         command: C,
     }
 
-    fn later<C: Serialize>(format: u16, command: C) -> Vec<u8> {
-        let later = Later { format, now: 5, request_id: RequestId(1, 2), command };
-        rmp_serde::to_vec_named(&later).unwrap()
+    fn future_envelope<C: Serialize>(format: u16, command: C) -> Vec<u8> {
+        let future_envelope =
+            FutureEnvelope { format, now: 5, request_id: RequestId(1, 2), command };
+        rmp_serde::to_vec_named(&future_envelope).unwrap()
     }
 
     #[test]
     fn distinguishes_newer_release_from_corruption() {
         let put = BTreeMap::from([("FoldSpace", BTreeMap::from([("by", 1)]))]);
         let unknown = StoredBytesError::UnknownCommand { name: "FoldSpace".into() };
-        assert_eq!(Envelope::decode(&later(FORMAT, &put)), Err(unknown.clone()));
-        assert_eq!(Envelope::decode(&later(FORMAT, "FoldSpace")), Err(unknown.clone()));
+        assert_eq!(Envelope::decode(&future_envelope(FORMAT, &put)), Err(unknown.clone()));
+        assert_eq!(Envelope::decode(&future_envelope(FORMAT, "FoldSpace")), Err(unknown.clone()));
         assert_eq!(
             unknown.to_string(),
             "stored command \"FoldSpace\" is not known to this release; start the newer release again"
         );
         let newer = StoredBytesError::Newer { found: FORMAT + 1 };
-        assert_eq!(Envelope::decode(&later(FORMAT + 1, &put)), Err(newer));
+        assert_eq!(Envelope::decode(&future_envelope(FORMAT + 1, &put)), Err(newer));
         let known = BTreeMap::from([("KvPut", 7)]);
         assert!(matches!(
-            Envelope::decode(&later(FORMAT, known)),
+            Envelope::decode(&future_envelope(FORMAT, known)),
             Err(StoredBytesError::Damaged(_))
         ));
     }
@@ -192,7 +191,7 @@ mod tests {
         ) {
             let _ = Envelope::decode(&bytes);
             let command = BTreeMap::from([(name, ByteBuf::from(body))]);
-            prop_assert!(Envelope::decode(&later(FORMAT, command)).is_err());
+            prop_assert!(Envelope::decode(&future_envelope(FORMAT, command)).is_err());
         }
     }
 }

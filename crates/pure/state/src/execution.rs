@@ -6,15 +6,15 @@ use model::{
     CheckServiceNode, CheckStatus, PeeringState, PreparedQuery, Scope, Secret, Str,
     acl::Required,
     coordinate::Distances,
-    prepared_query::{NEAR_ADDRESS, NEAR_AGENT, WantedService},
-    shuffle::Sequence,
+    prepared_query::{NEAR_ADDRESS, NEAR_AGENT, PreparedQueryService},
+    shuffle::SplitMix64,
 };
 use serde::{Deserialize, Serialize};
 use syntax::duration::GoDuration;
 
 use crate::{
     Reader, ServiceQuery, Store,
-    query::{KeyListPolicy, LeaderView, NoQuery, NodeList, Query},
+    query::{KeyListPolicy, LeaderView, NodeList, Query, QueryLookupError},
 };
 
 /// Request to execute a prepared query.
@@ -61,7 +61,7 @@ impl Executed {
 }
 
 impl Query for Execution {
-    type Output = Result<Executed, NoQuery>;
+    type Output = Result<Executed, QueryLookupError>;
 
     fn run(&self, reader: &Reader<'_>, leader: &dyn LeaderView) -> Self::Output {
         // Not filtered: reading imported services does not require `peering:read`.
@@ -93,12 +93,12 @@ impl Query for Execution {
     }
 
     fn token_override(&self, store: &Store) -> Option<Secret<String>> {
-        store.token_of_query(&self.partition, &self.query)
+        store.prepared_query_token(&self.partition, &self.query)
     }
 }
 
 /// A scope and namespace in which to look for instances.
-struct Place {
+struct Target {
     scope: Scope,
     namespace: Str,
     is_first: bool,
@@ -110,35 +110,36 @@ impl Reader<'_> {
     /// be stale.
     ///
     /// # Errors
-    /// Returns [`NoQuery`] if the query cannot be resolved.
+    /// Returns [`QueryLookupError`] if the query cannot be resolved.
     pub fn execute(
         &self,
-        wanted: &Execution,
-        is_well: &dyn Fn(&Scope) -> bool,
-    ) -> Result<Executed, NoQuery> {
-        let query = self.query_for(&wanted.partition, &wanted.query)?;
-        let mut places = places(&query);
-        places.sort_by_key(|place| !place.scope.is_local() && !is_well(&place.scope));
+        execution: &Execution,
+        is_healthy: &dyn Fn(&Scope) -> bool,
+    ) -> Result<Executed, QueryLookupError> {
+        let query = self.resolve_prepared_query(&execution.partition, &execution.query)?;
+        let mut failover_targets = failover_targets(&query);
+        failover_targets
+            .sort_by_key(|target| !target.scope.is_local() && !is_healthy(&target.scope));
         let mut failovers = 0;
         let mut tried = None;
-        for place in places {
-            failovers += usize::from(!place.is_first);
-            let mut nodes = instances_at(self, &place, &query.service, wanted.connect);
-            Sequence::new(wanted.seed).shuffle(&mut nodes);
-            if place.scope.is_local() {
-                bring_near(self, &mut nodes, &place.scope, &query.service.near, wanted);
+        for target in failover_targets {
+            failovers += usize::from(!target.is_first);
+            let mut nodes = instances_at(self, &target, &query.service, execution.connect);
+            SplitMix64::new(execution.seed).shuffle(&mut nodes);
+            if target.scope.is_local() {
+                sort_by_nearness(self, &mut nodes, &target.scope, &query.service.near, execution);
             }
-            if wanted.limit > 0 {
-                nodes.truncate(wanted.limit);
+            if execution.limit > 0 {
+                nodes.truncate(execution.limit);
             }
             let has_found = !nodes.is_empty();
-            tried = Some((place, nodes));
+            tried = Some((target, nodes));
             if has_found {
                 break;
             }
         }
         // There is always at least the primary target.
-        let (Place { scope, namespace, .. }, nodes) = tried.ok_or(NoQuery::Unknown)?;
+        let (Target { scope, namespace, .. }, nodes) = tried.ok_or(QueryLookupError::Unknown)?;
         let (service, ttl) = (query.service.service.clone(), query.dns.ttl.clone());
         Ok(Executed { service, namespace, nodes, ttl, scope, failovers })
     }
@@ -146,43 +147,43 @@ impl Reader<'_> {
 
 fn instances_at(
     reader: &Reader<'_>,
-    place: &Place,
-    wanted: &WantedService,
+    target: &Target,
+    criteria: &PreparedQueryService,
     connect: bool,
 ) -> Vec<CheckServiceNode> {
     let query = ServiceQuery {
-        scope: place.scope.clone(),
-        namespace: place.namespace.clone(),
-        name: wanted.service.clone(),
-        connect: connect || wanted.connect,
+        scope: target.scope.clone(),
+        namespace: target.namespace.clone(),
+        name: criteria.service.clone(),
+        connect: connect || criteria.connect,
         tags: Vec::new(),
     };
     let mut instances = reader.query(&query);
-    instances.retain(|instance| is_wanted(instance, wanted));
+    instances.retain(|instance| matches_criteria(instance, criteria));
     instances
 }
 
 /// Sorts instances by distance from the `near` node, with those on that node first.
-fn bring_near(
+fn sort_by_nearness(
     reader: &Reader<'_>,
     nodes: &mut [CheckServiceNode],
     scope: &Scope,
-    own: &Str,
-    wanted: &Execution,
+    default_near: &Str,
+    execution: &Execution,
 ) {
-    let near = if wanted.near.is_empty() { own } else { &wanted.near };
+    let near = if execution.near.is_empty() { default_near } else { &execution.near };
     let near = match &**near {
-        NEAR_AGENT => Some(wanted.agent.clone()),
-        NEAR_ADDRESS => wanted.address.and_then(|address| node_at(reader, scope, address)),
+        NEAR_AGENT => Some(execution.agent.clone()),
+        NEAR_ADDRESS => execution.address.and_then(|address| node_at(reader, scope, address)),
         "" => None,
         _ => Some(near.clone()),
     };
     let Some(near) = near.filter(|_| nodes.len() > 1) else { return };
     let named = nodes.iter().map(|instance| &*instance.node.node);
-    let concerned: BTreeSet<String> = named.chain([&*near]).map(str::to_lowercase).collect();
-    let known =
-        concerned.iter().flat_map(|node| reader.coordinates_of_node(&scope.partition, node));
-    if let Some(distances) = Distances::new(&near, &known.collect::<Vec<_>>()) {
+    let node_names: BTreeSet<String> = named.chain([&*near]).map(str::to_lowercase).collect();
+    let coordinates =
+        node_names.iter().flat_map(|node| reader.coordinates_of_node(&scope.partition, node));
+    if let Some(distances) = Distances::new(&near, &coordinates.collect::<Vec<_>>()) {
         distances.sort(nodes, |instance| &instance.node.node);
     }
     nodes.sort_by_key(|instance| instance.node.node.to_lowercase() != near.to_lowercase());
@@ -190,25 +191,25 @@ fn bring_near(
 
 fn node_at(reader: &Reader<'_>, scope: &Scope, address: IpAddr) -> Option<Str> {
     let nodes = reader.query_unfiltered(&NodeList { scope: scope.clone() });
-    let has_it = |text: &str| text.parse() == Ok(address.to_canonical());
-    nodes.iter().find(|node| has_it(&node.address)).map(|node| node.node.clone())
+    let matches_address = |text: &str| text.parse() == Ok(address.to_canonical());
+    nodes.iter().find(|node| matches_address(&node.address)).map(|node| node.node.clone())
 }
 
 /// Returns the primary target, then the failover targets in order. Other datacenters are
 /// unreachable and are skipped.
-fn places(query: &PreparedQuery) -> Vec<Place> {
+fn failover_targets(query: &PreparedQuery) -> Vec<Target> {
     let scope = |partition: &Str, peer: &Str| {
         let partition = if partition.is_empty() { &query.partition } else { partition };
         Scope::peer(&partition.to_lowercase(), peer)
     };
-    let wanted = &query.service;
-    let first = Place {
-        scope: scope(&wanted.partition, &wanted.peer),
-        namespace: wanted.namespace(),
+    let service = &query.service;
+    let first = Target {
+        scope: scope(&service.partition, &service.peer),
+        namespace: service.namespace(),
         is_first: true,
     };
-    let targets = wanted.failover.targets.iter().filter(|target| target.datacenter.is_empty());
-    let others = targets.map(|target| Place {
+    let targets = service.failover.targets.iter().filter(|target| target.datacenter.is_empty());
+    let others = targets.map(|target| Target {
         scope: scope(&target.partition, &target.peer),
         namespace: target.namespace(),
         is_first: false,
@@ -217,25 +218,26 @@ fn places(query: &PreparedQuery) -> Vec<Place> {
 }
 
 /// Returns `true` if the instance is healthy and matches the query's tags and metadata.
-fn is_wanted(instance: &CheckServiceNode, wanted: &WantedService) -> bool {
-    let counting =
-        instance.checks.iter().filter(|check| !wanted.ignore_check_ids.contains(&check.check_id));
-    let mut states = counting.map(|check| CheckStatus::parse(&check.status));
-    let is_well = states.all(|status| match status {
+fn matches_criteria(instance: &CheckServiceNode, criteria: &PreparedQueryService) -> bool {
+    let relevant_checks =
+        instance.checks.iter().filter(|check| !criteria.ignore_check_ids.contains(&check.check_id));
+    let mut states = relevant_checks.map(|check| CheckStatus::parse(&check.status));
+    let is_healthy = states.all(|status| match status {
         Some(CheckStatus::Passing) => true,
         Some(CheckStatus::Critical | CheckStatus::Maintenance) => false,
-        Some(CheckStatus::Warning) | None => !wanted.only_passing,
+        Some(CheckStatus::Warning) | None => !criteria.only_passing,
     });
     let (node, service) = (&instance.node, &instance.service);
-    let has_tag = |tag: &str| service.tags.iter().any(|own| own.eq_ignore_ascii_case(tag));
-    let mut tags = wanted.tags.iter();
-    is_well
+    let has_tag =
+        |tag: &str| service.tags.iter().any(|candidate| candidate.eq_ignore_ascii_case(tag));
+    let mut tags = criteria.tags.iter();
+    is_healthy
         && tags.all(|tag| match tag.strip_prefix('!') {
             Some(forbidden) => !has_tag(forbidden),
             None => has_tag(tag),
         })
-        && wanted.node_meta.iter().all(|(key, value)| node.meta.get(key) == Some(value))
-        && wanted.service_meta.iter().all(|(key, value)| service.meta.get(key) == Some(value))
+        && criteria.node_meta.iter().all(|(key, value)| node.meta.get(key) == Some(value))
+        && criteria.service_meta.iter().all(|(key, value)| service.meta.get(key) == Some(value))
 }
 
 #[cfg(test)]

@@ -87,7 +87,7 @@ impl Reader<'_> {
     /// Returns the sorted names exported to `peer`. An exact name is listed even without instances;
     /// `*` expands to all typical services with instances. `consul` is never exported.
     pub fn exports_to(&self, partition: &str, peer: &str) -> Vec<QualifiedName> {
-        collect_exports(self, partition, peer, |service| names_meant(self, partition, service))
+        collect_exports(self, partition, peer, |service| expand_names(self, partition, service))
     }
 
     /// Returns the subset of [`Self::exports_to`] that is in `candidates` (lowercase), without
@@ -96,21 +96,22 @@ impl Reader<'_> {
         &self,
         partition: &str,
         peer: &str,
-        wanted: &BTreeSet<QualifiedName>,
+        candidates: &BTreeSet<QualifiedName>,
     ) -> Vec<QualifiedName> {
-        let texts: BTreeSet<&str> = wanted.iter().map(|service| &*service.name).collect();
+        let candidate_names: BTreeSet<&str> =
+            candidates.iter().map(|service| &*service.name).collect();
         collect_exports(self, partition, peer, |service| match &*service.name {
-            "*" => wanted
+            "*" => candidates
                 .iter()
                 .filter(|name| [ALL_NAMESPACES, &name.namespace].contains(&&*service.namespace))
                 .filter_map(|name| typical_service(self, partition, name))
                 .collect(),
             name => {
-                let is_wanted = texts.get(&*fold(name)).is_some_and(|name| {
+                let is_candidate = candidate_names.get(&*fold(name)).is_some_and(|name| {
                     let namespace = service.namespace.to_lowercase().into();
-                    wanted.contains(&QualifiedName { namespace, name: (*name).into() })
+                    candidates.contains(&QualifiedName { namespace, name: (*name).into() })
                 });
-                if is_wanted { names_meant(self, partition, service) } else { Vec::new() }
+                if is_candidate { expand_names(self, partition, service) } else { Vec::new() }
             }
         })
     }
@@ -159,7 +160,7 @@ impl Reader<'_> {
         let mut all: BTreeMap<QualifiedName, Consumers> = BTreeMap::new();
         let entry = exported_services_entry(self, partition);
         for service in elements(entry.as_deref()) {
-            for name in names_meant(self, partition, service) {
+            for name in expand_names(self, partition, service) {
                 let consumers = all.entry(name).or_default();
                 for Consumer { peer, partition } in &service.consumers {
                     if !peer.is_empty() {
@@ -186,7 +187,7 @@ fn collect_exports(
     reader: &Reader<'_>,
     partition: &str,
     peer: &str,
-    names_of: impl FnMut(&ExportedService) -> Vec<QualifiedName>,
+    expand: impl FnMut(&ExportedService) -> Vec<QualifiedName>,
 ) -> Vec<QualifiedName> {
     // Case-sensitive, as in Consul, although peering lookups are not (peering/T-21).
     let is_for_peer = |service: &&ExportedService| {
@@ -194,7 +195,7 @@ fn collect_exports(
     };
     let entry = exported_services_entry(reader, partition);
     let mut names: Vec<QualifiedName> =
-        elements(entry.as_deref()).iter().filter(is_for_peer).flat_map(names_of).collect();
+        elements(entry.as_deref()).iter().filter(is_for_peer).flat_map(expand).collect();
     names.sort();
     names.dedup();
     names
@@ -205,7 +206,7 @@ fn exported_services_entry(reader: &Reader<'_>, partition: &str) -> Option<Arc<C
 }
 
 /// Returns the services that one element of the entry matches.
-fn names_meant(
+fn expand_names(
     reader: &Reader<'_>,
     partition: &str,
     service: &ExportedService,

@@ -42,7 +42,7 @@ impl Key {
     }
 
     /// Returns the exclusive upper bound of the keys with this prefix, or `None` if there is none.
-    pub(crate) fn behind(&self) -> Option<Self> {
+    pub(crate) fn prefix_end(&self) -> Option<Self> {
         let end = self.0.iter().rposition(|byte| *byte != u8::MAX)?;
         let mut bytes = self.0.get(..=end)?.to_vec();
         *bytes.last_mut()? += 1;
@@ -71,7 +71,7 @@ impl Key {
 impl Key {
     /// Builds a key from the parts at `positions`, if this key has exactly `N` parts. Copies bytes
     /// without decoding, because every secondary index lookup calls this.
-    pub(crate) fn pick<const N: usize>(&self, places: &[usize]) -> Option<Self> {
+    pub(crate) fn pick<const N: usize>(&self, positions: &[usize]) -> Option<Self> {
         let mut ends = [0; N];
         let (mut count, mut at) = (0, 0);
         while let Some(zero) = self.0.get(at..)?.iter().position(|byte| *byte == 0) {
@@ -85,9 +85,9 @@ impl Key {
             return None;
         }
         let mut bytes = Vec::with_capacity(self.0.len());
-        for place in places {
-            let start = place.checked_sub(1).map_or(0, |before| ends[before]);
-            bytes.extend_from_slice(self.0.get(start..*ends.get(*place)?)?);
+        for position in positions {
+            let start = position.checked_sub(1).map_or(0, |before| ends[before]);
+            bytes.extend_from_slice(self.0.get(start..*ends.get(*position)?)?);
         }
         Some(Self(bytes.into()))
     }
@@ -108,13 +108,14 @@ impl Key {
     }
 
     /// Returns the longest common byte prefix of both keys.
-    pub(crate) fn common_beginning(&self, other: &Self) -> Self {
-        let same = self.0.iter().zip(&*other.0).take_while(|(one, other)| one == other).count();
-        Self(self.0[..same].into())
+    pub(crate) fn common_prefix(&self, other: &Self) -> Self {
+        let shared_length =
+            self.0.iter().zip(&*other.0).take_while(|(one, other)| one == other).count();
+        Self(self.0[..shared_length].into())
     }
 
     /// Returns the key without its last byte, or `None` if it is empty.
-    pub(crate) fn shorter(&self) -> Option<Self> {
+    pub(crate) fn without_last_byte(&self) -> Option<Self> {
         self.0.split_last().map(|(_, rest)| Self(rest.into()))
     }
 
@@ -213,7 +214,7 @@ mod tests {
             partial in "[\0-c]{0,3}", part in "[\0-c]{0,3}",
         ) {
             let (begin, key) = (Key::with_partial(&["p"], &partial), Key::of(&["p", &part]));
-            let lies_between = begin <= key && key < begin.behind().unwrap();
+            let lies_between = begin <= key && key < begin.prefix_end().unwrap();
             prop_assert_eq!(lies_between, key.starts_with(&begin));
         }
     }

@@ -16,8 +16,9 @@ pub(crate) use prepared_query::{
     QueryKeys, queries_of_session, query_key, query_name_key, query_of_session_index,
 };
 pub(crate) use session::{
-    SessionKeys, lock_key, locked_key, locks_of, session_key, session_keys, session_of_check_index,
-    session_of_node_index, session_prefix, sessions_of_check, sessions_of_node,
+    SessionKeys, lock_key, locked_key, session_key, session_keys, session_locks_prefix,
+    session_of_check_index, session_of_node_index, session_prefix, sessions_of_check,
+    sessions_of_node,
 };
 
 use crate::Key;

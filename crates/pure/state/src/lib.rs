@@ -40,17 +40,17 @@ mod apply_version;
 mod command;
 mod msgpack;
 
+mod apply_error;
 mod envelope;
-mod refusal;
-mod remembered;
+mod reply_cache;
 mod store;
 
 mod apply;
 mod backfill;
 mod snapshot;
 
+mod consul_snapshot;
 mod framing;
-mod official;
 mod source;
 
 mod archive;
@@ -64,14 +64,15 @@ pub mod query;
 
 mod acl_warnings;
 mod chain_warnings;
-mod rights;
+mod permissions;
 mod usage;
 
 pub use acl_warnings::acl_warnings;
 pub use apply::{
-    Applied, MAX_IMPORT_BYTES, MAX_PEER_BYTES, awaited_nodes, farewell, node_ids, peering, restore,
-    tenancy, tombstones,
+    Applied, MAX_IMPORT_BYTES, MAX_PEER_BYTES, awaited_nodes, node_ids, peering,
+    peering_tombstones, restore, tenancy, tombstones,
 };
+pub use apply_error::{AclApplyError, ApplyError};
 pub use apply_version::{APPLY_VERSION, WALL_CLOCK};
 pub use archive::{
     Archive, ArchiveMeta, MAX_ARCHIVE_BYTES, MAX_STATE_BYTES, PreparedArchive, Record,
@@ -81,9 +82,8 @@ pub use command::{Accepted, AclCommand, Command, ImportedService, NODE_GRACE, Re
 pub use envelope::{Envelope, FORMAT, RequestId, StoredBytesError};
 pub use execution::{Executed, Execution};
 pub use key::Key;
-pub use refusal::{AclRefusal, Refusal};
+pub use permissions::TxnVisibility;
 pub use restored::{ArchiveError, Restored, pack_for_log};
-pub use rights::Sight;
 pub use service_query::ServiceQuery;
 pub use snapshot::SnapshotError;
 pub use source::ArchiveSource;

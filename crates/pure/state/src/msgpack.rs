@@ -154,10 +154,10 @@ mod tests {
         ) {
             let mut bytes = rmp_serde::to_vec_named(&shape).unwrap();
             *at.get_mut(&mut bytes) = byte;
-            if let Ok(ours) = read::<Shape>(&bytes) {
+            if let Ok(decoded) = read::<Shape>(&bytes) {
                 // As text, because NaN does not equal itself.
-                let theirs = rmp_serde::from_slice::<Shape>(&bytes).unwrap();
-                prop_assert_eq!(format!("{ours:?}"), format!("{theirs:?}"));
+                let reference = rmp_serde::from_slice::<Shape>(&bytes).unwrap();
+                prop_assert_eq!(format!("{decoded:?}"), format!("{reference:?}"));
             }
         }
     }
@@ -198,9 +198,9 @@ mod tests {
         struct Row {
             kind: Kind,
         }
-        let told = |bytes: &[u8]| reason(&read::<Row>(bytes).unwrap_err());
+        let reason_for = |bytes: &[u8]| reason(&read::<Row>(bytes).unwrap_err());
         assert!(matches!(read(b"\x81\xa4kind\xa5Known"), Ok(Row { kind: Kind::Known })));
-        assert_eq!(told(b"\x81\xa4kind\xa7hunter2"), "a field has an invalid value");
-        assert_eq!(told(b"\x80"), "missing field `kind`");
+        assert_eq!(reason_for(b"\x81\xa4kind\xa7hunter2"), "a field has an invalid value");
+        assert_eq!(reason_for(b"\x80"), "missing field `kind`");
     }
 }

@@ -251,7 +251,7 @@ impl Reader<'_> {
         let rows = query.read(self);
         let Some(acl) = AclFilter::of(self) else { return rows };
         if !acl.allows(&query.permissions(KeyListPolicy::Disabled)) {
-            self.cut(true);
+            self.mark_filtered(true);
             return Q::Rows::denied();
         }
         query.filter().apply(query, rows, &acl)

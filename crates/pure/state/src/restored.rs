@@ -12,7 +12,7 @@ use crate::{ArchiveSource, SnapshotError, Store, framing::MAX_ROW_BYTES, source:
 pub struct Restored {
     pub store: Store,
     /// One-line notes for the operator, mainly about data that was skipped.
-    pub remarks: Vec<String>,
+    pub warnings: Vec<String>,
 }
 
 /// The reason why an archive cannot be restored. Messages never quote its contents.
@@ -20,7 +20,7 @@ pub struct Restored {
 pub enum ArchiveError {
     /// The file is not a snapshot archive.
     #[error("not a snapshot archive: {0}")]
-    Foreign(String),
+    NotAnArchive(String),
     #[error("the archive is truncated: copy or save it again")]
     Truncated,
     /// The archive is corrupt.
@@ -48,7 +48,7 @@ pub enum ArchiveError {
 }
 
 impl ArchiveError {
-    pub(crate) fn broken(error: &io::Error) -> Self {
+    pub(crate) fn from_io(error: &io::Error) -> Self {
         match error.kind() {
             _ if error.raw_os_error().is_some() => Self::Io(error.to_string()),
             io::ErrorKind::UnexpectedEof => Self::Truncated,
@@ -57,7 +57,7 @@ impl ArchiveError {
     }
 
     /// Converts an error from splitting a verified `state.bin` into rows.
-    pub(crate) fn of_rows(error: &io::Error) -> Self {
+    pub(crate) fn from_row_error(error: &io::Error) -> Self {
         match error.kind() {
             _ if error.raw_os_error().is_some() => Self::Io(error.to_string()),
             io::ErrorKind::FileTooLarge => Self::RowTooLarge,
@@ -69,9 +69,9 @@ impl ArchiveError {
         Self::Damaged("its rows cannot be read".into())
     }
 
-    pub(crate) fn unreadable(error: SnapshotError) -> Self {
+    pub(crate) fn from_snapshot_error(error: SnapshotError) -> Self {
         match error {
-            SnapshotError::Damaged(why) => Self::Damaged(why),
+            SnapshotError::Damaged(reason) => Self::Damaged(reason),
             SnapshotError::Newer { .. } => Self::Newer,
         }
     }
@@ -82,9 +82,9 @@ impl ArchiveError {
 /// # Errors
 /// Fails only if a row cannot be serialized, which does not happen for our types.
 pub fn pack_for_log(store: &Store) -> io::Result<Vec<u8>> {
-    let mut to = GzEncoder::new(Vec::new(), Compression::fast());
-    store.write_snapshot_to(&mut to)?;
-    to.finish()
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+    store.write_snapshot_to(&mut encoder)?;
+    encoder.finish()
 }
 
 /// Decodes the output of [`pack_for_log`] from consecutive parts, without joining or decompressing
@@ -95,13 +95,13 @@ pub(crate) fn unpack_from_log(parts: &[&[u8]]) -> Result<Store, ArchiveError> {
 
 /// Decodes a native snapshot, row by row.
 pub(crate) fn read_store(state: &dyn ArchiveSource) -> Result<Store, ArchiveError> {
-    let broken = |error: io::Error| ArchiveError::broken(&error);
-    let mut reader = Rewindable::open(state).map_err(broken)?;
+    let from_io = |error: io::Error| ArchiveError::from_io(&error);
+    let mut reader = Rewindable::open(state).map_err(from_io)?;
     let store = Store::read_snapshot_from(&mut reader);
     // Read to the end to verify the gzip checksum, and to distinguish I/O errors from decoding
     // errors.
-    io::copy(&mut reader, &mut io::sink()).map_err(broken)?;
-    store.map_err(ArchiveError::unreadable)
+    io::copy(&mut reader, &mut io::sink()).map_err(from_io)?;
+    store.map_err(ArchiveError::from_snapshot_error)
 }
 
 /// Reads as the concatenation of the parts; as an [`ArchiveSource`], yields the decompressed bytes.

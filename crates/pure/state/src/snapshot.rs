@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
     FORMAT, Key, Store, TableId, msgpack,
-    remembered::Remembered,
+    reply_cache::CachedReply,
     table::{Row, Table},
     tables::tables,
 };
@@ -35,7 +35,7 @@ pub enum SnapshotError {
 /// The serialized form of a table. Its maps are shared with the table.
 #[derive(Serialize, Deserialize)]
 #[serde(bound(serialize = "V: Serialize", deserialize = "V: DeserializeOwned"))]
-struct Image<V> {
+struct TableSnapshot<V> {
     #[serde(serialize_with = "rows::write", deserialize_with = "rows::read")]
     rows: OrdMap<Key, Row<V>>,
     #[serde(
@@ -47,7 +47,7 @@ struct Image<V> {
     floor: u64,
 }
 
-impl<V> From<&Table<V>> for Image<V> {
+impl<V> From<&Table<V>> for TableSnapshot<V> {
     fn from(table: &Table<V>) -> Self {
         let (rows, tombstones) = (table.rows.clone(), table.tombstones.clone());
         Self { rows, tombstones, floor: table.floor }
@@ -65,9 +65,10 @@ macro_rules! document {
             base: u64,
             shift: u64,
             now: u64,
-            $($table: Image<$row>,)*
+            $($table: TableSnapshot<$row>,)*
             apply_version: u32,
-            remembered: Vec<Remembered>,
+            #[serde(rename = "remembered")]
+            reply_cache: Vec<CachedReply>,
         }
 
         impl Document {
@@ -80,7 +81,7 @@ macro_rules! document {
                     now: store.now,
                     $($table: (&store.$table).into(),)*
                     apply_version: store.apply_version,
-                    remembered: store.replies.iter().cloned().collect(),
+                    reply_cache: store.replies.iter().cloned().collect(),
                 }
             }
 
@@ -91,14 +92,14 @@ macro_rules! document {
                     shift: self.shift,
                     now: self.now,
                     $($table: {
-                        let Image { rows, tombstones, floor } = self.$table;
+                        let TableSnapshot { rows, tombstones, floor } = self.$table;
                         Table::with(TableId::$id, rows, tombstones, floor)
                     },)*
                     apply_version: self.apply_version,
-                    replies: self.remembered.into_iter().collect(),
+                    replies: self.reply_cache.into_iter().collect(),
                     config_index: Default::default(),
                 };
-                crate::backfill::fill_later_indexes(&mut store);
+                crate::backfill::fill_derived_indexes(&mut store);
                 store
             }
         }
@@ -111,8 +112,8 @@ impl Document {
     /// Not generic and not inlined: this is megabytes of code, which would be duplicated in each
     /// calling crate.
     #[inline(never)]
-    fn read(from: &mut dyn Read) -> Result<Self, DecodeError> {
-        msgpack::read_from(from)
+    fn read(reader: &mut dyn Read) -> Result<Self, DecodeError> {
+        msgpack::read_from(reader)
     }
 }
 
@@ -127,8 +128,8 @@ impl Store {
     ///
     /// # Errors
     /// Returns the writer's errors.
-    pub fn write_snapshot_to(&self, to: &mut dyn Write) -> io::Result<()> {
-        msgpack::write_to(to, &Document::of(self))
+    pub fn write_snapshot_to(&self, writer: &mut dyn Write) -> io::Result<()> {
+        msgpack::write_to(writer, &Document::of(self))
     }
 
     /// Serializes the store into a buffer.
@@ -140,26 +141,26 @@ impl Store {
 
     /// Reads a snapshot written by this or an earlier release. The input must have no trailing
     /// data.
-    pub fn read_snapshot_from(from: &mut (impl Read + Seek)) -> Result<Self, SnapshotError> {
+    pub fn read_snapshot_from(reader: &mut (impl Read + Seek)) -> Result<Self, SnapshotError> {
         #[derive(Deserialize)]
         struct Version {
             format: u16,
         }
         let damaged = |error: &dyn std::fmt::Display| SnapshotError::Damaged(error.to_string());
-        let start = from.stream_position().map_err(|error| damaged(&error))?;
-        let read = Document::read(from);
-        let format = match &read {
+        let start = reader.stream_position().map_err(|error| damaged(&error))?;
+        let decoded = Document::read(reader);
+        let format = match &decoded {
             Ok(document) => document.format,
             Err(_) => {
                 // Decoding may have failed only because a newer release wrote the snapshot.
-                from.seek(SeekFrom::Start(start)).map_err(|error| damaged(&error))?;
-                msgpack::read_from::<Version>(from).map_or(0, |version| version.format)
+                reader.seek(SeekFrom::Start(start)).map_err(|error| damaged(&error))?;
+                msgpack::read_from::<Version>(reader).map_or(0, |version| version.format)
             }
         };
         if format > FORMAT {
             return Err(SnapshotError::Newer { found: format });
         }
-        read.map(Document::into_store).map_err(|error| damaged(&msgpack::reason(&error)))
+        decoded.map(Document::into_store).map_err(|error| damaged(&msgpack::reason(&error)))
     }
 
     /// Like [`Self::read_snapshot_from`], for a byte slice.

@@ -6,7 +6,7 @@
 use crate::{
     Reply, RequestId, TableId,
     config_index::ConfigIndex,
-    remembered::Replies,
+    reply_cache::ReplyCache,
     table::{AnyTable, Table},
     tables::tables,
 };
@@ -28,7 +28,7 @@ macro_rules! store {
             /// Commands up to this version may be proposed.
             pub(crate) apply_version: u32,
             /// Recent replies, so that a retried write is applied once.
-            pub(crate) replies: Replies,
+            pub(crate) replies: ReplyCache,
             /// Derived from `config`, and not stored.
             pub(crate) config_index: ConfigIndex,
         }
@@ -42,7 +42,7 @@ macro_rules! store {
                     now: 0,
                     $($table: Table::new(TableId::$id),)*
                     apply_version: 1,
-                    replies: Replies::default(),
+                    replies: ReplyCache::default(),
                     config_index: ConfigIndex::default(),
                 }
             }
@@ -83,7 +83,7 @@ impl Store {
     /// Returns the reply to a request that was already applied, for a client that retries, possibly
     /// through another agent. Replies are cached for five minutes.
     pub fn reply_to(&self, request: RequestId) -> Option<&Reply> {
-        self.replies.of(request)
+        self.replies.get(request)
     }
 
     /// The leader's clock at the last command, milliseconds since the Unix epoch.

@@ -11,12 +11,12 @@ use std::{
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
-use blocks::{Blocks, FULL};
+use blocks::{BLOCK_SIZE, Blocks};
 
 use crate::{Key, tables::tables};
 
 /// Maximum number of tombstones scanned before falling back to the block index. Small in tests.
-const FEW: usize = if cfg!(test) { 4 } else { 64 };
+const MAX_SCANNED_TOMBSTONES: usize = if cfg!(test) { 4 } else { 64 };
 
 macro_rules! table_ids {
     ($($(#[$key:meta])* $table:ident: $id:ident of $row:ty,)*) => {
@@ -118,37 +118,37 @@ impl<V> Table<V> {
         floor: u64,
     ) -> Self {
         let mut contents = Contents { id, rows, tombstones, floor, blocks: Blocks::default() };
-        contents.divide();
+        contents.rebuild_blocks();
         Self(Arc::new(contents))
     }
 }
 
 impl<V> Contents<V> {
     /// Returns `true` if the table has never had a row.
-    pub(crate) fn is_new(&self) -> bool {
+    pub(crate) fn is_pristine(&self) -> bool {
         self.rows.is_empty() && self.tombstones.is_empty() && self.floor == 0
     }
 
     /// Returns the index of the latest change to any row.
-    pub(crate) fn newest(&self) -> u64 {
-        self.newest_below(&Key::of(&[]))
+    pub(crate) fn max_index(&self) -> u64 {
+        self.max_index_below(&Key::of(&[]))
     }
 
     /// Returns the highest index of a write or deletion under `prefix`, or the floor. Scans the
     /// rows of at most two blocks.
-    pub(crate) fn newest_below(&self, prefix: &Key) -> u64 {
-        let mut newest = self.deleted_with(prefix).unwrap_or(0).max(self.floor);
+    pub(crate) fn max_index_below(&self, prefix: &Key) -> u64 {
+        let mut newest = self.covering_tombstone(prefix).unwrap_or(0).max(self.floor);
         let (mut first, mut last) = (None, None);
-        for (begin, index) in self.blocks.below(prefix) {
+        for (start, index) in self.blocks.below(prefix) {
             visits::count();
-            first.get_or_insert(begin);
-            if let Some((_, whole)) = last.replace((begin, index)) {
-                newest = newest.max(whole);
+            first.get_or_insert(start);
+            if let Some((_, block_index)) = last.replace((start, index)) {
+                newest = newest.max(block_index);
             }
         }
-        let end = prefix.behind();
+        let end = prefix.prefix_end();
         let head = (prefix, first.or(end.as_ref()));
-        let tail = last.map(|(begin, _)| (begin, end.as_ref()));
+        let tail = last.map(|(start, _)| (start, end.as_ref()));
         for (from, until) in [Some(head), tail].into_iter().flatten() {
             newest = self.changes(from, until).map(|(_, index)| index).fold(newest, u64::max);
         }
@@ -164,21 +164,21 @@ impl<V> Contents<V> {
     }
 
     /// Updates the blocks after a row or tombstone was written.
-    fn note(&mut self, key: &Key, index: u64) {
-        if let Some((from, until)) = self.blocks.note(key, index) {
+    fn record_change(&mut self, key: &Key, index: u64) {
+        if let Some((from, until)) = self.blocks.record_change(key, index) {
             let mut blocks = std::mem::take(&mut self.blocks);
             let mut changes: Vec<(&Key, u64)> = self.changes(&from, until.as_ref()).collect();
             changes.sort_unstable();
-            blocks.counted(from, &changes);
+            blocks.recount(from, &changes);
             self.blocks = blocks;
         }
     }
 
     /// Rebuilds the blocks from all keys.
-    fn divide(&mut self) {
+    fn rebuild_blocks(&mut self) {
         self.blocks = Blocks::of(self.rows.iter().map(|(key, row)| (key, row.index)));
         for (key, index) in self.tombstones.clone() {
-            self.note(&key, index);
+            self.record_change(&key, index);
         }
     }
 
@@ -205,7 +205,7 @@ impl<V> Contents<V> {
     }
 
     /// Returns the last row whose key is at most `key`.
-    pub(crate) fn last_until(&self, key: &Key) -> Option<(&Key, &Arc<V>)> {
+    pub(crate) fn last_at_or_before(&self, key: &Key) -> Option<(&Key, &Arc<V>)> {
         visits::count();
         self.rows.get_prev(key).map(|(key, row)| (key, &row.value))
     }
@@ -220,7 +220,7 @@ impl<V> Contents<V> {
         let mut from = Some(prefix.clone());
         std::iter::from_fn(move || {
             let (key, _) = self.range_from(prefix, from.take()?).next()?;
-            from = key.head(parts).and_then(|group| group.behind());
+            from = key.head(parts).and_then(|group| group.prefix_end());
             Some(key)
         })
     }
@@ -228,10 +228,10 @@ impl<V> Contents<V> {
     /// Returns the highest index of a deletion under `prefix`, or the floor. With many tombstones,
     /// it may return the higher index of a live row.
     pub(crate) fn deleted_below(&self, prefix: &Key) -> u64 {
-        let above = self.deleted_with(prefix).unwrap_or(0).max(self.floor);
+        let above = self.covering_tombstone(prefix).unwrap_or(0).max(self.floor);
         let mut below = self.tombstones_below(prefix).map(|(_, index)| *index);
-        let newest = below.by_ref().take(FEW).fold(above, u64::max);
-        if below.next().is_none() { newest } else { newest.max(self.newest_below(prefix)) }
+        let newest = below.by_ref().take(MAX_SCANNED_TOMBSTONES).fold(above, u64::max);
+        if below.next().is_none() { newest } else { newest.max(self.max_index_below(prefix)) }
     }
 
     fn tombstones_below<'a, 'p>(
@@ -243,7 +243,7 @@ impl<V> Contents<V> {
     }
 
     /// Returns the highest index at which `key`, or any prefix of it, was deleted.
-    fn deleted_with(&self, key: &Key) -> Option<u64> {
+    fn covering_tombstone(&self, key: &Key) -> Option<u64> {
         if self.id != TableId::Kv {
             return self.tombstones.get(key).copied();
         }
@@ -251,10 +251,10 @@ impl<V> Contents<V> {
         let mut next = Some(key.clone());
         while let Some((found, index)) = next.take().and_then(|at| self.tombstones.get_prev(&at)) {
             // Any other prefix of `key` is no longer than the common prefix.
-            let common = key.common_beginning(found);
+            let common = key.common_prefix(found);
             if common == *found {
                 newest = newest.max(Some(*index));
-                next = common.shorter();
+                next = common.without_last_byte();
             } else {
                 next = Some(common);
             }
@@ -266,7 +266,7 @@ impl<V> Contents<V> {
     /// new row's index is above every floor.
     pub(crate) fn index_of(&self, key: &Key) -> u64 {
         let row = self.rows.get(key).map(|row| row.index);
-        row.or_else(|| self.deleted_with(key)).unwrap_or(0).max(self.floor)
+        row.or_else(|| self.covering_tombstone(key)).unwrap_or(0).max(self.floor)
     }
 
     pub(crate) fn put(&mut self, index: u64, key: Key, value: impl Into<Arc<V>>) {
@@ -275,12 +275,12 @@ impl<V> Contents<V> {
             self.tombstones.remove(&key);
         }
         self.rows.insert(key.clone(), Row { index, value: value.into() });
-        self.note(&key, index);
+        self.record_change(&key, index);
     }
 
     pub(crate) fn remove(&mut self, index: u64, key: &Key) -> Option<Arc<V>> {
         let row = self.rows.remove(key)?;
-        self.bury(index, key);
+        self.add_tombstone(index, key);
         Some(row.value)
     }
 
@@ -288,12 +288,12 @@ impl<V> Contents<V> {
     /// are only read by group.
     pub(crate) fn remove_from_group(&mut self, index: u64, key: &Key, group: &Key) {
         if self.rows.remove(key).is_some() {
-            self.bury(index, group);
+            self.add_tombstone(index, group);
         }
     }
 
     /// Removes a row without a tombstone. For tables that no query reads.
-    pub(crate) fn forget(&mut self, key: &Key) {
+    pub(crate) fn remove_untracked(&mut self, key: &Key) {
         // `remove` clones the path to the key even when the key is absent.
         if self.rows.contains_key(key) {
             self.rows.remove(key);
@@ -316,14 +316,14 @@ impl<V> Contents<V> {
             for key in older {
                 self.tombstones.remove(&key);
             }
-            self.bury(index, prefix);
+            self.add_tombstone(index, prefix);
         }
         keys
     }
 
-    fn bury(&mut self, index: u64, key: &Key) {
+    fn add_tombstone(&mut self, index: u64, key: &Key) {
         self.tombstones.insert(key.clone(), index);
-        self.note(key, index);
+        self.record_change(key, index);
     }
 }
 
@@ -360,8 +360,8 @@ impl<V> AnyTable for Table<V> {
             self.floor = self.floor.max(at);
         }
         // Constant key churn, as in a queue, leaves empty blocks behind.
-        if self.blocks.len() > 8 + 8 * (self.rows.len() + self.tombstones.len()) / FULL {
-            self.divide();
+        if self.blocks.len() > 8 + 8 * (self.rows.len() + self.tombstones.len()) / BLOCK_SIZE {
+            self.rebuild_blocks();
         }
     }
 }

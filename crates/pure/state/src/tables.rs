@@ -48,7 +48,7 @@ macro_rules! tables {
             /// () → the only row
             ca: Ca of model::connect::CaState,
             /// (peering id) → tombstone of a peering that was deleted locally
-            farewells: Farewells of model::peering::Farewell,
+            farewells: Farewells of model::peering::PeeringTombstone,
             /// (partition, peer, status, node, namespace, check id)
             checks_by_status: ChecksByStatus of (),
             /// (partition, "", namespace, lower-case service name) of local services with a typical

@@ -5,7 +5,7 @@ use std::{cell::RefCell, sync::Arc};
 
 use model::{
     Caller,
-    acl::{Authorizer, Lack, Required},
+    acl::{Authorizer, MissingPermission, Required},
 };
 
 use crate::{
@@ -36,7 +36,7 @@ pub struct Touched {
 
 impl Dependency {
     /// Returns `true` if a change to `touched` may change the query's result.
-    pub fn fires(&self, touched: &Touched) -> bool {
+    pub fn is_triggered_by(&self, touched: &Touched) -> bool {
         self.table == touched.table
             && if self.exact { self.key == touched.key } else { touched.key.starts_with(&self.key) }
     }
@@ -45,11 +45,11 @@ impl Dependency {
 #[derive(Debug, Default)]
 struct Tracker {
     /// Set if ACLs removed anything from the result.
-    is_cut: bool,
+    filtered_by_acls: bool,
     index: u64,
     dependencies: Vec<Dependency>,
     /// Tables that are depended on as a whole.
-    whole: Vec<TableId>,
+    whole_tables: Vec<TableId>,
 }
 
 /// One version of the store, read through a tracker.
@@ -57,35 +57,35 @@ struct Tracker {
 pub struct Reader<'s> {
     pub(crate) store: &'s Store,
     /// The caller's permissions; `None` if unrestricted.
-    pub(crate) rights: Option<&'s Authorizer>,
+    pub(crate) authorizer: Option<&'s Authorizer>,
     tracker: RefCell<Tracker>,
 }
 
 impl<'s> Reader<'s> {
     /// Creates an unrestricted reader.
     pub fn new(store: &'s Store) -> Self {
-        Self { store, rights: None, tracker: RefCell::default() }
+        Self { store, authorizer: None, tracker: RefCell::default() }
     }
 
     /// Creates a reader whose results are filtered by these permissions.
-    pub fn with_rights(store: &'s Store, rights: &'s Authorizer) -> Self {
-        Self { rights: Some(rights), ..Self::new(store) }
+    pub fn with_authorizer(store: &'s Store, authorizer: &'s Authorizer) -> Self {
+        Self { authorizer: Some(authorizer), ..Self::new(store) }
     }
 
     /// Returns `true` if ACLs removed anything from a result.
-    pub fn is_cut(&self) -> bool {
-        self.tracker.borrow().is_cut
+    pub fn filtered_by_acls(&self) -> bool {
+        self.tracker.borrow().filtered_by_acls
     }
 
     /// Records whether ACLs removed anything from a result.
-    pub(crate) fn cut(&self, is_cut: bool) {
-        self.tracker.borrow_mut().is_cut |= is_cut;
+    pub(crate) fn mark_filtered(&self, filtered_by_acls: bool) {
+        self.tracker.borrow_mut().filtered_by_acls |= filtered_by_acls;
     }
 
     /// Returns the permission that the caller lacks for `required`, if any.
-    pub fn lack(&self, required: &Required) -> Option<Lack> {
-        let rights = self.rights?;
-        required.check(&Caller::ANONYMOUS, &|right| rights.allows(right)).err()
+    pub fn missing_permission(&self, required: &Required) -> Option<MissingPermission> {
+        let authorizer = self.authorizer?;
+        required.check(&Caller::ANONYMOUS, &|permission| authorizer.allows(permission)).err()
     }
 
     /// Returns the version being read.
@@ -108,24 +108,24 @@ impl<'s> Reader<'s> {
 
     /// Depends on all rows under `prefix` without scanning them.
     pub(crate) fn watch<V>(&self, table: &Table<V>, prefix: &Key) {
-        self.record(table.id, prefix, false, table.newest_below(prefix));
+        self.record(table.id, prefix, false, table.max_index_below(prefix));
     }
 
     fn record(&self, table: TableId, key: &Key, exact: bool, index: u64) {
         let mut tracker = self.tracker.borrow_mut();
         tracker.index = tracker.index.max(index);
-        if tracker.whole.contains(&table) {
+        if tracker.whole_tables.contains(&table) {
             return;
         }
         tracker.dependencies.push(Dependency { table, key: key.clone(), exact });
         if tracker.dependencies.len() > MAX_DEPENDENCIES {
             let tracker = &mut *tracker;
             // They may be a few rows that were read repeatedly, such as `proxy-defaults`.
-            unite(&mut tracker.dependencies);
+            deduplicate(&mut tracker.dependencies);
             // Otherwise every further row would trigger another sort.
             if tracker.dependencies.len() > MAX_DEPENDENCIES / 2 {
                 widen(&mut tracker.dependencies);
-                tracker.whole =
+                tracker.whole_tables =
                     tracker.dependencies.iter().map(|dependency| dependency.table).collect();
             }
         }
@@ -134,13 +134,13 @@ impl<'s> Reader<'s> {
     /// Returns the result's index (never 0) and its dependencies.
     pub fn finish(self) -> (u64, Vec<Dependency>) {
         let mut tracker = self.tracker.into_inner();
-        unite(&mut tracker.dependencies);
+        deduplicate(&mut tracker.dependencies);
         // Report at least the restore index, so that blocking queries from before a restore return.
         (tracker.index.max(self.store.base).max(1), tracker.dependencies)
     }
 }
 
-fn unite(dependencies: &mut Vec<Dependency>) {
+fn deduplicate(dependencies: &mut Vec<Dependency>) {
     dependencies.sort();
     dependencies.dedup();
 }
@@ -178,8 +178,10 @@ mod tests {
 
     #[test]
     fn too_many_rows_widen_to_table_watch() {
-        let [whole] = &dependencies(5_000, 1)[..] else { panic!("expected exactly one dependency") };
+        let [whole] = &dependencies(5_000, 1)[..] else {
+            panic!("expected exactly one dependency")
+        };
         let touched = Touched { table: TableId::Kv, key: Key::of(&["never read"]) };
-        assert!(whole.fires(&touched));
+        assert!(whole.is_triggered_by(&touched));
     }
 }

@@ -42,66 +42,66 @@ enum Typing {
 pub struct Fields<'a, 'p> {
     path: String,
     typing: Typing,
-    left: Vec<(&'a str, &'a Value)>,
+    remaining: Vec<(&'a str, &'a Value)>,
     /// Names requested while keys remained, used to suggest corrections for unknown keys.
-    asked: Vec<&'static str>,
+    requested: Vec<&'static str>,
     problems: &'p mut Vec<Problem>,
 }
 
 /// Initial capacity that fits the keys of most objects.
-const USUAL_KEYS: usize = 16;
+const TYPICAL_KEY_COUNT: usize = 16;
 
 /// Maximum number of problems that get a spelling suggestion. Untrusted input may contain a huge
 /// number of unknown keys.
-const MOST_PROPOSALS: usize = 20;
+const MAX_SUGGESTIONS: usize = 20;
 
-fn plain(key: &str) -> impl Iterator<Item = char> + '_ {
+fn normalise_key(key: &str) -> impl Iterator<Item = char> + '_ {
     key.chars().filter(|c| *c != '_').map(|c| c.to_ascii_lowercase())
 }
 
 /// Returns `true` if `written` equals `name`, ignoring case and underscores.
 pub fn is_spelling_of(written: &str, name: &str) -> bool {
-    written == name || plain(written).eq(plain(name))
+    written == name || normalise_key(written).eq(normalise_key(name))
 }
 
 /// Returns the name that `written` is most likely a typo of.
 fn closest_key(written: &str, names: &[&'static str]) -> Option<&'static str> {
     // Bound the work for long untrusted keys.
-    let written: String = plain(written).take(100).collect();
+    let written: String = normalise_key(written).take(100).collect();
     spelling::closest(&written, names.iter().copied())
 }
 
 /// Joins an object's path and a key.
-fn below(path: &str, key: &str) -> String {
+fn join_path(path: &str, key: &str) -> String {
     if path.is_empty() { key.to_owned() } else { [path, ".", key].concat() }
 }
 
 impl<'a, 'p> Fields<'a, 'p> {
     /// Creates a weakly typed cursor over `value` at `path` (`""` for the root). Records a problem
     /// unless it is an object or a list of one.
-    pub fn of(path: &str, value: &'a Value, problems: &'p mut Vec<Problem>) -> Self {
+    pub fn new(path: &str, value: &'a Value, problems: &'p mut Vec<Problem>) -> Self {
         Self::typed(Typing::Weak, path, value, problems)
     }
 
     fn typed(typing: Typing, path: &str, value: &'a Value, problems: &'p mut Vec<Problem>) -> Self {
-        let single = only_one(typing, value);
+        let single = unwrap_single(typing, value);
         if !single.is_object() && !single.is_null() {
             problems.push(Problem::kind(path, "an object", value));
         }
         let keys = single.as_object().into_iter().flatten();
-        let left = keys.map(|(key, value)| (key.as_str(), value)).collect();
-        Self { path: path.to_owned(), typing, left, asked: Vec::new(), problems }
+        let remaining = keys.map(|(key, value)| (key.as_str(), value)).collect();
+        Self { path: path.to_owned(), typing, remaining, requested: Vec::new(), problems }
     }
 
     /// Returns the full path of `key`.
     pub fn path_of(&self, key: &str) -> String {
-        below(&self.path, key)
+        join_path(&self.path, key)
     }
 
     /// Returns `true` if `name` is `[]` or `{}`, which the readers treat as absent. Call it before
     /// reading the key.
     pub fn is_empty_collection(&self, name: &str) -> bool {
-        self.left.iter().any(|(key, value)| {
+        self.remaining.iter().any(|(key, value)| {
             let is_empty = value.as_array().is_some_and(Vec::is_empty)
                 || value.as_object().is_some_and(Map::is_empty);
             is_empty && is_spelling_of(key, name)
@@ -110,24 +110,26 @@ impl<'a, 'p> Fields<'a, 'p> {
 
     /// Consumes `name` and returns its path and raw value, unless it is absent or `null`.
     pub fn take(&mut self, name: &'static str) -> Option<(String, &'a Value)> {
-        if self.left.is_empty() {
+        if self.remaining.is_empty() {
             return None;
         }
-        if self.asked.is_empty() {
-            self.asked.reserve(USUAL_KEYS);
+        if self.requested.is_empty() {
+            self.requested.reserve(TYPICAL_KEY_COUNT);
         }
-        self.asked.push(name);
+        self.requested.push(name);
         let mut found: Option<(&'a str, &'a Value)> = None;
         let (path, problems) = (&self.path, &mut *self.problems);
         // Use a single pass, because untrusted input may repeat one key in a huge number of
         // spellings.
-        self.left.retain(|&(key, value)| {
+        self.remaining.retain(|&(key, value)| {
             if !is_spelling_of(key, name) {
                 return true;
             }
             match found {
-                Some((first, earlier)) if earlier != value => problems
-                    .push(Problem::Twice { first: below(path, first), second: below(path, key) }),
+                Some((first, earlier)) if earlier != value => problems.push(Problem::Conflict {
+                    first: join_path(path, first),
+                    second: join_path(path, key),
+                }),
                 _ => found = Some((key, value)),
             }
             false
@@ -139,13 +141,13 @@ impl<'a, 'p> Fields<'a, 'p> {
     /// Returns `true` if `name` is an explicit `null`, which the readers treat as absent. Call it
     /// before reading the key.
     pub fn is_null(&self, name: &str) -> bool {
-        self.left.iter().any(|(key, value)| value.is_null() && is_spelling_of(key, name))
+        self.remaining.iter().any(|(key, value)| value.is_null() && is_spelling_of(key, name))
     }
 
     /// Consumes a scalar value, unwrapping a one-element list under weak typing.
     fn single(&mut self, name: &'static str) -> Option<(String, &'a Value)> {
         let (path, value) = self.take(name)?;
-        let value = only_one(self.typing, value);
+        let value = unwrap_single(self.typing, value);
         (!value.is_null()).then_some((path, value))
     }
 
@@ -169,7 +171,7 @@ impl<'a, 'p> Fields<'a, 'p> {
     }
 
     fn text_at(&mut self, path: &str, value: &Value) -> Str {
-        let text = match (self.typing, only_one(self.typing, value)) {
+        let text = match (self.typing, unwrap_single(self.typing, value)) {
             (_, Value::Null) => Some(Arc::from("")),
             (_, Value::String(text)) => Some(Arc::from(text.as_str())),
             (Typing::Weak, Value::Number(number)) => Some(Arc::from(number.to_string())),
@@ -181,11 +183,11 @@ impl<'a, 'p> Fields<'a, 'p> {
 
     /// Reads a number, defaulting to zero.
     pub fn number<N: FromStr + Default>(&mut self, name: &'static str) -> N {
-        self.number_if_any(name).unwrap_or_default()
+        self.optional_number(name).unwrap_or_default()
     }
 
     /// Reads an optional number.
-    pub fn number_if_any<N: FromStr + Default>(&mut self, name: &'static str) -> Option<N> {
+    pub fn optional_number<N: FromStr + Default>(&mut self, name: &'static str) -> Option<N> {
         let (path, value) = self.single(name)?;
         Some(self.number_at(&path, value))
     }
@@ -201,8 +203,8 @@ impl<'a, 'p> Fields<'a, 'p> {
         let number = match (self.typing, value) {
             (Typing::Strict, Value::Number(number)) => number.to_string().parse().ok(),
             (Typing::Weak, Value::Number(number)) => {
-                let cut = || (number.as_f64()? as i64).to_string().parse().ok();
-                number.to_string().parse().ok().or_else(cut)
+                let truncated = || (number.as_f64()? as i64).to_string().parse().ok();
+                number.to_string().parse().ok().or_else(truncated)
             }
             (Typing::Weak, Value::String(text)) if text.is_empty() => return N::default(),
             (Typing::Weak, Value::String(text)) => text.parse().ok(),
@@ -242,8 +244,8 @@ impl<'a, 'p> Fields<'a, 'p> {
                 }
             },
             Value::Number(number) => {
-                let cut = || number.as_f64().map(|float| float as i64);
-                number.as_i64().or_else(cut).map(GoDuration)
+                let truncated = || number.as_f64().map(|float| float as i64);
+                number.as_i64().or_else(truncated).map(GoDuration)
             }
             _ => None,
         };
@@ -271,7 +273,7 @@ impl<'a, 'p> Fields<'a, 'p> {
     }
 
     /// Reads an optional list of strings.
-    pub fn texts_if_any(&mut self, name: &'static str) -> Option<Vec<Str>> {
+    pub fn optional_texts(&mut self, name: &'static str) -> Option<Vec<Str>> {
         self.take(name).map(|(path, value)| self.texts_at(&path, value))
     }
 
@@ -292,7 +294,7 @@ impl<'a, 'p> Fields<'a, 'p> {
             self.problems.push(Problem::kind(&path, "an object", other));
         }
         let pairs = maps.iter().filter_map(Value::as_object).flatten();
-        pairs.map(|(key, value)| (key.as_str(), below(&path, key), value)).collect()
+        pairs.map(|(key, value)| (key.as_str(), join_path(&path, key), value)).collect()
     }
 
     /// Reads a map of strings.
@@ -335,10 +337,10 @@ impl<'a, 'p> Fields<'a, 'p> {
         value: &'a Value,
         read: impl FnOnce(&mut Fields<'a, '_>) -> T,
     ) -> T {
-        Fields::typed(self.typing, path, value, self.problems).read_whole(read)
+        Fields::typed(self.typing, path, value, self.problems).read_and_finish(read)
     }
 
-    fn read_whole<T>(mut self, read: impl FnOnce(&mut Self) -> T) -> T {
+    fn read_and_finish<T>(mut self, read: impl FnOnce(&mut Self) -> T) -> T {
         let result = read(&mut self);
         self.finish();
         result
@@ -368,10 +370,10 @@ impl<'a, 'p> Fields<'a, 'p> {
     /// Rejects `""` for a limit, which the readers would treat as unlimited. Call it before reading
     /// the key.
     pub fn reject_empty(&mut self, name: &str) {
-        for (key, value) in &self.left {
+        for (key, value) in &self.remaining {
             if value.as_str() == Some("") && is_spelling_of(key, name) {
                 let expected = "a non-empty value, or null for no limit";
-                self.problems.push(Problem::kind(&below(&self.path, key), expected, value));
+                self.problems.push(Problem::kind(&join_path(&self.path, key), expected, value));
             }
         }
     }
@@ -379,7 +381,7 @@ impl<'a, 'p> Fields<'a, 'p> {
     /// Records that two keys of this object conflict.
     pub fn conflict(&mut self, first: &str, second: &str) {
         let (first, second) = (self.path_of(first), self.path_of(second));
-        self.problems.push(Problem::Twice { first, second });
+        self.problems.push(Problem::Conflict { first, second });
     }
 
     /// Consumes the given keys without reading them.
@@ -391,18 +393,18 @@ impl<'a, 'p> Fields<'a, 'p> {
 
     /// Discards all remaining keys instead of reporting them as unknown.
     pub fn ignore_others(&mut self) {
-        self.left.clear();
+        self.remaining.clear();
     }
 
     /// Reports every remaining key as unknown.
     pub fn finish(&mut self) {
-        for (key, _) in std::mem::take(&mut self.left) {
+        for (key, _) in std::mem::take(&mut self.remaining) {
             let path = self.path_of(key);
-            let meant = match self.problems.len() {
-                ..MOST_PROPOSALS => closest_key(key, &self.asked),
+            let suggestion = match self.problems.len() {
+                ..MAX_SUGGESTIONS => closest_key(key, &self.requested),
                 _ => None,
             };
-            self.problems.push(Problem::Unknown { path, meant });
+            self.problems.push(Problem::Unknown { path, meant: suggestion });
         }
     }
 }
@@ -417,7 +419,7 @@ pub fn decode<'a, T>(
     read: impl FnOnce(&mut Fields<'a, '_>) -> T,
 ) -> Result<T, Problem> {
     let mut problems = Vec::new();
-    let result = Fields::typed(Typing::Strict, "", value, &mut problems).read_whole(read);
+    let result = Fields::typed(Typing::Strict, "", value, &mut problems).read_and_finish(read);
     problems.into_iter().next().map_or(Ok(result), Err)
 }
 
@@ -427,7 +429,7 @@ pub fn problems<'a, T>(
     read: impl FnOnce(&mut Fields<'a, '_>) -> T,
 ) -> Vec<Problem> {
     let mut problems = Vec::new();
-    Fields::typed(Typing::Strict, "", value, &mut problems).read_whole(read);
+    Fields::typed(Typing::Strict, "", value, &mut problems).read_and_finish(read);
     problems
 }
 
@@ -439,11 +441,11 @@ pub fn read_object<'a, T>(
     problems: &mut Vec<Problem>,
     read: impl FnOnce(&mut Fields<'a, '_>) -> T,
 ) -> T {
-    Fields::of(path, value, problems).read_whole(read)
+    Fields::new(path, value, problems).read_and_finish(read)
 }
 
 /// Unwraps a one-element list if `typing` is weak.
-fn only_one(typing: Typing, value: &Value) -> &Value {
+fn unwrap_single(typing: Typing, value: &Value) -> &Value {
     match value {
         Value::Array(items) if typing == Typing::Weak && items.len() == 1 => &items[0],
         other => other,

@@ -44,8 +44,8 @@ impl GoDuration {
     }
 
     /// Converts from a standard duration, saturating at about 292 years.
-    pub fn from_std(span: Duration) -> Self {
-        Self(i64::try_from(span.as_nanos()).unwrap_or(i64::MAX))
+    pub fn from_std(duration: Duration) -> Self {
+        Self(i64::try_from(duration.as_nanos()).unwrap_or(i64::MAX))
     }
 }
 
@@ -73,40 +73,42 @@ impl FromStr for GoDuration {
 
 impl fmt::Display for GoDuration {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let size = self.0.unsigned_abs();
+        let magnitude = self.0.unsigned_abs();
         let mut text = String::new();
         if self.0 < 0 {
             text.push('-');
         }
-        match size {
+        match magnitude {
             0 => text.push_str("0s"),
-            _ if size < MICROSECOND => push_decimal(&mut text, size, 1, "ns"),
-            _ if size < MILLISECOND => push_decimal(&mut text, size, MICROSECOND, "\u{b5}s"),
-            _ if size < SECOND => push_decimal(&mut text, size, MILLISECOND, "ms"),
-            _ => push_clock(&mut text, size),
+            _ if magnitude < MICROSECOND => push_decimal(&mut text, magnitude, 1, "ns"),
+            _ if magnitude < MILLISECOND => {
+                push_decimal(&mut text, magnitude, MICROSECOND, "\u{b5}s")
+            }
+            _ if magnitude < SECOND => push_decimal(&mut text, magnitude, MILLISECOND, "ms"),
+            _ => push_clock(&mut text, magnitude),
         }
         f.pad(&text)
     }
 }
 
-/// Appends `size` in hours, minutes and seconds, leading zero units left out.
-fn push_clock(text: &mut String, size: u64) {
-    let (hours, minutes) = (size / HOUR, size % HOUR / MINUTE);
+/// Appends `magnitude` in hours, minutes and seconds, leading zero units left out.
+fn push_clock(text: &mut String, magnitude: u64) {
+    let (hours, minutes) = (magnitude / HOUR, magnitude % HOUR / MINUTE);
     if hours > 0 {
         text.push_str(&format!("{hours}h"));
     }
     if hours > 0 || minutes > 0 {
         text.push_str(&format!("{minutes}m"));
     }
-    push_decimal(text, size % MINUTE, SECOND, "s");
+    push_decimal(text, magnitude % MINUTE, SECOND, "s");
 }
 
 /// Appends `size / unit` with as many decimals as it needs, and the unit's name.
-fn push_decimal(text: &mut String, size: u64, unit: u64, name: &str) {
-    text.push_str(&(size / unit).to_string());
+fn push_decimal(text: &mut String, magnitude: u64, unit: u64, name: &str) {
+    text.push_str(&(magnitude / unit).to_string());
     let digits = unit.ilog10() as usize;
-    if !size.is_multiple_of(unit) {
-        let fraction = format!("{:0digits$}", size % unit);
+    if !magnitude.is_multiple_of(unit) {
+        let fraction = format!("{:0digits$}", magnitude % unit);
         text.push('.');
         text.push_str(fraction.trim_end_matches('0'));
     }

@@ -18,7 +18,7 @@ mod schema;
 use serde_json::Value;
 
 use crate::pattern::{Budget, Compiler, Dialect, TooCostly};
-use compile::Test;
+use compile::Predicate;
 pub use error::{FilterError, Problem};
 pub use schema::{Field, Kind};
 
@@ -58,7 +58,7 @@ pub const MAX_SELECTOR_STEPS: u64 = 5_000_000;
 #[derive(Clone, Debug)]
 pub struct Filter {
     /// `None` matches every row.
-    test: Option<Test>,
+    predicate: Option<Predicate>,
 }
 
 impl Filter {
@@ -82,10 +82,10 @@ impl Filter {
 
     fn compile(text: &str, row: &'static [Field], patterns: Compiler) -> Result<Self, FilterError> {
         if text.is_empty() {
-            return Ok(Self { test: None });
+            return Ok(Self { predicate: None });
         }
         let expression = parser::parse(text)?;
-        Ok(Self { test: Some(compile::compile(expression, row, patterns)?) })
+        Ok(Self { predicate: Some(compile::compile(expression, row, patterns)?) })
     }
 
     /// Returns `true` if the row, in its JSON form, matches. Returns `false` if evaluation exceeds
@@ -102,8 +102,8 @@ impl Filter {
     /// # Errors
     /// Fails before starting a comparison that would exceed the budget.
     pub fn evaluate(&self, row: &Value, max_steps: u64) -> Result<bool, TooCostly> {
-        let Some(test) = &self.test else { return Ok(true) };
-        test.is_true_of(row, &mut Budget::new(max_steps))
+        let Some(predicate) = &self.predicate else { return Ok(true) };
+        predicate.evaluate(row, &mut Budget::new(max_steps))
     }
 }
 

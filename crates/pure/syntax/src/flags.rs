@@ -39,8 +39,8 @@ pub struct Flag<'a> {
 
 impl<'a, S: AsRef<str>> CommandLine<'a, S> {
     /// Creates a cursor over arguments that exclude the command name.
-    pub const fn new(words: &'a [S]) -> Self {
-        Self { rest: words }
+    pub const fn new(args: &'a [S]) -> Self {
+        Self { rest: args }
     }
 
     /// Returns the next flag, or `None` after the last one.
@@ -48,9 +48,9 @@ impl<'a, S: AsRef<str>> CommandLine<'a, S> {
     /// # Errors
     /// Fails on a malformed flag such as `---x` or `-=x`.
     pub fn next_flag(&mut self) -> Result<Option<Flag<'a>>, FlagError> {
-        let Some((word, rest)) = self.rest.split_first() else { return Ok(None) };
-        let word = word.as_ref();
-        let Some(body) = word.strip_prefix('-').filter(|body| !body.is_empty()) else {
+        let Some((arg, rest)) = self.rest.split_first() else { return Ok(None) };
+        let arg = arg.as_ref();
+        let Some(body) = arg.strip_prefix('-').filter(|body| !body.is_empty()) else {
             return Ok(None);
         };
         self.rest = rest;
@@ -59,7 +59,7 @@ impl<'a, S: AsRef<str>> CommandLine<'a, S> {
         }
         let body = body.strip_prefix('-').unwrap_or(body);
         if body.starts_with(['-', '=']) {
-            return Err(FlagError::Syntax(word.to_owned()));
+            return Err(FlagError::Syntax(arg.to_owned()));
         }
         Ok(Some(match body.split_once('=') {
             Some((name, value)) => Flag { name, inline: Some(value) },
@@ -72,11 +72,11 @@ impl<'a, S: AsRef<str>> CommandLine<'a, S> {
     ///
     /// # Errors
     /// Fails if a value is required and no arguments remain.
-    pub fn value_of(&mut self, flag: &Flag<'a>, is_switch: bool) -> Result<&'a str, FlagError> {
+    pub fn value_of(&mut self, flag: &Flag<'a>, is_bool: bool) -> Result<&'a str, FlagError> {
         if let Some(value) = flag.inline {
             return Ok(value);
         }
-        if is_switch {
+        if is_bool {
             return Ok("true");
         }
         let Some((value, rest)) = self.rest.split_first() else {

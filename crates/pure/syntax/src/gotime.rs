@@ -38,8 +38,8 @@ impl GoTime {
     /// Returns `None` outside the years 0 to 9999, or if `nanoseconds` is 10^9 or more.
     pub fn new(seconds: i64, nanoseconds: u32) -> Option<Self> {
         let in_range = (calendar::FIRST_SECOND..=calendar::LAST_SECOND).contains(&seconds);
-        let whole = i64::from(nanoseconds) >= NANOSECONDS;
-        (in_range && !whole).then_some(Self { seconds, nanoseconds })
+        let overflows_second = i64::from(nanoseconds) >= NANOSECONDS;
+        (in_range && !overflows_second).then_some(Self { seconds, nanoseconds })
     }
 
     /// Creates an instant from nanoseconds since the Unix epoch, which covers the years 1677 to

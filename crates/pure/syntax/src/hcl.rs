@@ -14,7 +14,7 @@ mod json;
 mod lexer;
 mod number;
 mod parser;
-mod places;
+mod positions;
 mod quoted;
 mod repeated_json;
 mod token;
@@ -25,7 +25,7 @@ use serde_json::Value;
 pub use blocks::{as_list, as_object};
 pub use error::{HclError, HclErrorKind};
 pub use json::parse as parse_json;
-pub use places::{Places, Position};
+pub use positions::{KeyPositions, Position};
 pub use repeated_json::parse as parse_repeated_json;
 
 /// Maximum nesting depth of blocks, labels and lists. Protects the parser and consumers of its
@@ -58,16 +58,16 @@ pub const MAX_DEPTH: usize = 100;
 /// For a repeated key, the last scalar wins, lists and blocks are concatenated, and mixing the two
 /// is an error. CRLF line endings are accepted.
 pub fn parse(text: &str) -> Result<Value, HclError> {
-    parse_placed(text).map(|(value, _)| value)
+    parse_with_positions(text).map(|(value, _)| value)
 }
 
 /// Like [`parse`], but also returns the position of each key.
-pub fn parse_placed(text: &str) -> Result<(Value, Places), HclError> {
+pub fn parse_with_positions(text: &str) -> Result<(Value, KeyPositions), HclError> {
     if text.trim_start().starts_with('{') {
-        return parse_json(text).map(|(value, places)| (json::in_the_shape_of_hcl(value), places));
+        return parse_json(text).map(|(value, positions)| (json::to_hcl_shape(value), positions));
     }
-    let unix = text.contains("\r\n").then(|| text.replace("\r\n", "\n"));
-    let text = unix.as_deref().unwrap_or(text);
+    let normalized = text.contains("\r\n").then(|| text.replace("\r\n", "\n"));
+    let text = normalized.as_deref().unwrap_or(text);
     parser::parse(text).map_err(|error| unquoted::explain(text, error))
 }
 

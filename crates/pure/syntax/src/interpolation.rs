@@ -9,7 +9,7 @@ use std::fmt;
 pub enum Value {
     Text(String),
     Number(i64),
-    Flag(bool),
+    Bool(bool),
 }
 
 impl fmt::Display for Value {
@@ -17,13 +17,13 @@ impl fmt::Display for Value {
         match self {
             Self::Text(text) => f.write_str(text),
             Self::Number(number) => number.fmt(f),
-            Self::Flag(flag) => flag.fmt(f),
+            Self::Bool(value) => value.fmt(f),
         }
     }
 }
 
 /// The variables and functions available to expressions.
-pub trait Names {
+pub trait InterpolationScope {
     /// Returns the value of a variable such as `name.full`.
     fn variable(&self, name: &str) -> Option<String>;
 
@@ -47,8 +47,8 @@ pub enum Problem {
 }
 
 /// Replaces each `${…}` expression with its value. `$${` is a literal `${`.
-pub fn interpolated(text: &str, names: &dyn Names) -> Result<String, Problem> {
-    parser::Parser::new(text, names).whole()
+pub fn interpolate(text: &str, scope: &dyn InterpolationScope) -> Result<String, Problem> {
+    parser::Parser::new(text, scope).run()
 }
 
 #[cfg(test)]
@@ -57,9 +57,9 @@ mod tests {
 
     use super::*;
 
-    struct Known;
+    struct TestScope;
 
-    impl Names for Known {
+    impl InterpolationScope for TestScope {
         fn variable(&self, name: &str) -> Option<String> {
             (name == "name.full").then(|| "geo-web".to_owned())
         }
@@ -72,24 +72,24 @@ mod tests {
         }
     }
 
-    fn done(text: &str) -> String {
-        interpolated(text, &Known).unwrap_or_else(|problem| format!("error: {problem}"))
+    fn render(text: &str) -> String {
+        interpolate(text, &TestScope).unwrap_or_else(|problem| format!("error: {problem}"))
     }
 
     #[test]
     fn substitutes_expressions() {
-        assert_eq!(done("a-${name.full}-${ match( 1 ) }"), "a-geo-web-web");
-        assert_eq!(done("plain $ {text} \\"), "plain $ {text} \\");
-        assert_eq!(done("$${name.full}"), "${name.full}");
-        assert_eq!(done(r#"${"a ${match(1)} \"b\""}"#), "a web \"b\"");
+        assert_eq!(render("a-${name.full}-${ match( 1 ) }"), "a-geo-web-web");
+        assert_eq!(render("plain $ {text} \\"), "plain $ {text} \\");
+        assert_eq!(render("$${name.full}"), "${name.full}");
+        assert_eq!(render(r#"${"a ${match(1)} \"b\""}"#), "a web \"b\"");
     }
 
     #[test]
     fn evaluates_conditionals_comparisons_and_arithmetic() {
-        assert_eq!(done(r#"${match(2) == "" ? "none" : match(2)}"#), "none");
-        assert_eq!(done(r#"${match(1) != "" && !false ? match(1) : "none"}"#), "web");
-        assert_eq!(done("${1 + 2 * 3 - (4 - 1) / 3 % 2}"), "6");
-        assert_eq!(done("${-2 < 1 || 1 >= 2}"), "true");
+        assert_eq!(render(r#"${match(2) == "" ? "none" : match(2)}"#), "none");
+        assert_eq!(render(r#"${match(1) != "" && !false ? match(1) : "none"}"#), "web");
+        assert_eq!(render("${1 + 2 * 3 - (4 - 1) / 3 % 2}"), "6");
+        assert_eq!(render("${-2 < 1 || 1 >= 2}"), "true");
     }
 
     #[test]
@@ -102,16 +102,16 @@ mod tests {
             ("${1 / 0}", "a quotient cannot be calculated"),
             ("${\"a\" + 1}", "a sum cannot be calculated"),
         ] {
-            assert_eq!(done(text), format!("error: {problem}"), "{text}");
+            assert_eq!(render(text), format!("error: {problem}"), "{text}");
         }
         let deep = format!("${{{}", "(".repeat(100_000));
-        assert_eq!(done(&deep), "error: expressions are nested too deeply");
+        assert_eq!(render(&deep), "error: expressions are nested too deeply");
     }
 
     proptest! {
         #[test]
         fn arbitrary_input_never_panics(text in r#"([$]?[$]\{|[}"()a-c.?:+*/%!<=>&|0-9 -]){0,40}"#) {
-            let _ = interpolated(&text, &Known);
+            let _ = interpolate(&text, &TestScope);
         }
     }
 }

@@ -3,19 +3,19 @@
 use std::borrow::Cow;
 
 /// Length of `\uXXXX`, in bytes.
-const ESCAPE: usize = 6;
+const ESCAPE_LEN: usize = 6;
 
 /// Replaces each escaped lone surrogate with `\ufffd`, as Go's decoder does. Programs that truncate
 /// UTF-16 strings produce them. Offsets are preserved, so error positions stay correct.
 pub fn without_lone_surrogates(json: &str) -> Cow<'_, str> {
-    let (mut result, mut at) = (Cow::Borrowed(json), 0);
-    while let Some(offset) = json.as_bytes().iter().skip(at).position(|byte| *byte == b'\\') {
-        at += offset;
-        at += match (code_unit(json, at), code_unit(json, at + ESCAPE)) {
-            (Some(0xd800..=0xdbff), Some(0xdc00..=0xdfff)) => 2 * ESCAPE,
+    let (mut result, mut pos) = (Cow::Borrowed(json), 0);
+    while let Some(offset) = json.as_bytes().iter().skip(pos).position(|byte| *byte == b'\\') {
+        pos += offset;
+        pos += match (code_unit(json, pos), code_unit(json, pos + ESCAPE_LEN)) {
+            (Some(0xd800..=0xdbff), Some(0xdc00..=0xdfff)) => 2 * ESCAPE_LEN,
             (Some(0xd800..=0xdfff), _) => {
-                result.to_mut().replace_range(at..at + ESCAPE, r"\ufffd");
-                ESCAPE
+                result.to_mut().replace_range(pos..pos + ESCAPE_LEN, r"\ufffd");
+                ESCAPE_LEN
             }
             // Skips the escaped character, which may be a backslash.
             _ => 2,
@@ -25,8 +25,8 @@ pub fn without_lone_surrogates(json: &str) -> Cow<'_, str> {
 }
 
 /// Decodes the `\uXXXX` escape at the given offset.
-fn code_unit(json: &str, at: usize) -> Option<u16> {
-    u16::from_str_radix(json.get(at..at + ESCAPE)?.strip_prefix(r"\u")?, 16).ok()
+fn code_unit(json: &str, pos: usize) -> Option<u16> {
+    u16::from_str_radix(json.get(pos..pos + ESCAPE_LEN)?.strip_prefix(r"\u")?, 16).ok()
 }
 
 #[cfg(test)]

@@ -88,10 +88,10 @@ impl Compiler {
             }
             parsed => parsed?,
         };
-        let left = usize::try_from(self.memory.left()).unwrap_or(usize::MAX);
+        let remaining = usize::try_from(self.memory.remaining()).unwrap_or(usize::MAX);
         let config = Regex::config()
             .which_captures(captures)
-            .nfa_size_limit(Some(left.min(MAX_SIZE)))
+            .nfa_size_limit(Some(remaining.min(MAX_SIZE)))
             .hybrid_cache_capacity(CACHE_SIZE)
             .onepass(false);
         let built = Regex::builder().configure(config).build_from_hir(&hir);
@@ -99,7 +99,7 @@ impl Compiler {
         if regex.memory_usage().saturating_mul(regex.captures_len()) > MAX_CAPTURE_SIZE {
             return Err(PatternError::TooLarge);
         }
-        self.memory = Budget::new(left.saturating_sub(regex.memory_usage()) as u64);
+        self.memory = Budget::new(remaining.saturating_sub(regex.memory_usage()) as u64);
         Ok(Pattern { regex, first_group, groups, width: width(&hir) })
     }
 }
@@ -116,13 +116,16 @@ impl Pattern {
     /// Returns the full match followed by each capture group, with `""` for a group that did not
     /// participate. Empty if there is no match.
     pub fn groups<'t>(&self, text: &'t str) -> Vec<&'t str> {
-        let mut found = self.regex.create_captures();
-        self.regex.captures(text, &mut found);
-        if !found.is_match() {
+        let mut captures = self.regex.create_captures();
+        self.regex.captures(text, &mut captures);
+        if !captures.is_match() {
             return Vec::new();
         }
-        let group = |index| found.get_group(index).and_then(|span| text.get(span.range()));
-        (self.first_group..).take(self.groups).map(|at| group(at).unwrap_or_default()).collect()
+        let group = |index| captures.get_group(index).and_then(|span| text.get(span.range()));
+        (self.first_group..)
+            .take(self.groups)
+            .map(|index| group(index).unwrap_or_default())
+            .collect()
     }
 
     /// Returns `true` if the pattern matches anywhere in `text`.

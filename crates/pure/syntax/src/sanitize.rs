@@ -1,18 +1,18 @@
 //! Escaping and truncation of untrusted input quoted in error messages.
 
 /// Maximum number of characters kept from a name.
-const MOST: usize = 100;
+const MAX_CHARS: usize = 100;
 
 /// Escapes control characters in `name` and truncates it if it is long.
-pub fn shown(name: &str) -> String {
-    let mut shown = String::new();
-    for c in name.chars().take(MOST) {
-        if c.is_control() { shown.extend(c.escape_default()) } else { shown.push(c) }
+pub fn sanitize_name(name: &str) -> String {
+    let mut output = String::new();
+    for c in name.chars().take(MAX_CHARS) {
+        if c.is_control() { output.extend(c.escape_default()) } else { output.push(c) }
     }
-    if name.chars().nth(MOST).is_some() {
-        shown.push_str("...");
+    if name.chars().nth(MAX_CHARS).is_some() {
+        output.push_str("...");
     }
-    shown
+    output
 }
 
 /// Escapes control characters, so that quoted input stays on one line.
@@ -27,10 +27,10 @@ mod tests {
 
     #[test]
     fn name_is_escaped_and_truncated() {
-        assert_eq!(shown("Bad_Name!"), "Bad_Name!");
-        assert_eq!(shown("a\nb\0"), "a\\nb\\u{0}");
-        assert_eq!(shown(&"x".repeat(100)).len(), 100);
-        assert_eq!(shown(&"ü".repeat(101)).chars().count(), 103);
+        assert_eq!(sanitize_name("Bad_Name!"), "Bad_Name!");
+        assert_eq!(sanitize_name("a\nb\0"), "a\\nb\\u{0}");
+        assert_eq!(sanitize_name(&"x".repeat(100)).len(), 100);
+        assert_eq!(sanitize_name(&"ü".repeat(101)).chars().count(), 103);
     }
     #[test]
     fn escaping_does_not_truncate() {

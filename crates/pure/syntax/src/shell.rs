@@ -7,8 +7,8 @@ use std::fmt::Write;
 /// Control characters are written as `printf` escapes, because a terminal interprets them even
 /// inside quotes. The shell drops trailing newlines.
 pub fn quoted(word: &str) -> String {
-    let plain = |c: char| c.is_ascii_alphanumeric() || "@%+=:,./_-".contains(c);
-    if !word.is_empty() && word.chars().all(plain) {
+    let is_safe = |c: char| c.is_ascii_alphanumeric() || "@%+=:,./_-".contains(c);
+    if !word.is_empty() && word.chars().all(is_safe) {
         return word.to_owned();
     }
     if !word.contains(char::is_control) {

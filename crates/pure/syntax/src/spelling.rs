@@ -1,9 +1,9 @@
 //! "Did you mean" suggestions for unknown names.
 
 /// Maximum edit distance that still counts as a misspelling.
-const FARTHEST: usize = 2;
+const MAX_DISTANCE: usize = 2;
 
-/// Returns the candidate with the smallest case-insensitive edit distance from `typed`.
+/// Returns the candidate with the smallest case-insensitive edit distance from `input`.
 ///
 /// The distance may be at most two, or one for words of up to four letters, where two edits would
 /// change half the word.
@@ -13,65 +13,65 @@ const FARTHEST: usize = 2;
 /// assert_eq!(closest("prot", ["port", "name"]), Some("port"));
 /// assert_eq!(closest("Nope", ["port", "name"]), None);
 /// ```
-pub fn closest<'a>(typed: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
-    let typed: Vec<char> = typed.to_lowercase().chars().collect();
-    let slips = |candidate: &'a str| {
-        let meant: Vec<char> = candidate.to_lowercase().chars().collect();
-        let shorter = meant.len().min(typed.len());
-        let allowed = if shorter <= 4 { 1 } else { FARTHEST };
-        if shorter < 2 || meant.len().abs_diff(typed.len()) > allowed {
+pub fn closest<'a>(input: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+    let input: Vec<char> = input.to_lowercase().chars().collect();
+    let distance_to = |candidate: &'a str| {
+        let target: Vec<char> = candidate.to_lowercase().chars().collect();
+        let shorter = target.len().min(input.len());
+        let allowed = if shorter <= 4 { 1 } else { MAX_DISTANCE };
+        if shorter < 2 || target.len().abs_diff(input.len()) > allowed {
             return None;
         }
-        Some(distance(&typed, &meant)).filter(|distance| *distance <= allowed)
+        Some(distance(&input, &target)).filter(|distance| *distance <= allowed)
     };
     candidates
         .into_iter()
-        .filter_map(|candidate| Some((slips(candidate)?, candidate)))
+        .filter_map(|candidate| Some((distance_to(candidate)?, candidate)))
         .min_by_key(|(distance, _)| *distance)
         .map(|(_, candidate)| candidate)
 }
 
-/// Returns `; did you mean NAME?` if a candidate is close to `typed`, or else an empty string.
-pub fn proposal<'a>(typed: &str, candidates: impl IntoIterator<Item = &'a str>) -> String {
-    closest(typed, candidates).map_or_else(String::new, |meant| format!("; did you mean {meant}?"))
+/// Returns `; did you mean NAME?` if a candidate is close to `input`, or else an empty string.
+pub fn suggestion_suffix<'a>(input: &str, candidates: impl IntoIterator<Item = &'a str>) -> String {
+    closest(input, candidates).map_or_else(String::new, |name| format!("; did you mean {name}?"))
 }
 
 /// Computes the edit distance, counting insertions, deletions, substitutions and adjacent
 /// transpositions.
-fn distance(typed: &[char], meant: &[char]) -> usize {
-    let mut before: Vec<usize> = Vec::new();
-    let mut above: Vec<usize> = (0..=typed.len()).collect();
-    for (i, letter) in meant.iter().enumerate() {
+fn distance(input: &[char], target: &[char]) -> usize {
+    let mut two_rows_up: Vec<usize> = Vec::new();
+    let mut previous_row: Vec<usize> = (0..=input.len()).collect();
+    for (i, letter) in target.iter().enumerate() {
         let mut row = vec![i + 1];
-        for (j, other) in typed.iter().enumerate() {
-            let wrong = above[j] + usize::from(letter != other);
-            let mut fewest = wrong.min(above[j + 1] + 1).min(row[j] + 1);
-            let swapped = i > 0 && j > 0 && meant[i - 1] == *other && typed[j - 1] == *letter;
+        for (j, other) in input.iter().enumerate() {
+            let substitution = previous_row[j] + usize::from(letter != other);
+            let mut best = substitution.min(previous_row[j + 1] + 1).min(row[j] + 1);
+            let swapped = i > 0 && j > 0 && target[i - 1] == *other && input[j - 1] == *letter;
             if swapped {
-                fewest = fewest.min(before[j - 1] + 1);
+                best = best.min(two_rows_up[j - 1] + 1);
             }
-            row.push(fewest);
+            row.push(best);
         }
-        before = std::mem::replace(&mut above, row);
+        two_rows_up = std::mem::replace(&mut previous_row, row);
     }
-    above[typed.len()]
+    previous_row[input.len()]
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn meant(typed: &str) -> Option<&'static str> {
-        closest(typed, ["http", "https", "bootstrap_expect", "ui", "port", "name"])
+    fn suggest(input: &str) -> Option<&'static str> {
+        closest(input, ["http", "https", "bootstrap_expect", "ui", "port", "name"])
     }
 
     #[test]
     fn suggests_for_misspellings() {
-        assert_eq!(meant("htpp"), Some("http"));
-        assert_eq!(meant("HTTPZ"), Some("http"));
-        assert_eq!(meant("bootstrap-expct"), Some("bootstrap_expect"));
-        assert_eq!(meant("prot"), Some("port"));
-        assert_eq!(proposal("nam", ["name"]), "; did you mean name?");
+        assert_eq!(suggest("htpp"), Some("http"));
+        assert_eq!(suggest("HTTPZ"), Some("http"));
+        assert_eq!(suggest("bootstrap-expct"), Some("bootstrap_expect"));
+        assert_eq!(suggest("prot"), Some("port"));
+        assert_eq!(suggestion_suffix("nam", ["name"]), "; did you mean name?");
     }
 
     #[test]
@@ -89,11 +89,11 @@ mod tests {
 
     #[test]
     fn does_not_suggest_for_unrelated_words() {
-        assert_eq!(meant("dns"), None);
-        assert_eq!(meant("xy"), None);
-        assert_eq!(meant("Nope"), None);
-        assert_eq!(meant("u"), None);
-        assert_eq!(meant("a_very_long_word_that_nobody_knows"), None);
-        assert_eq!(proposal("xy", ["name"]), "");
+        assert_eq!(suggest("dns"), None);
+        assert_eq!(suggest("xy"), None);
+        assert_eq!(suggest("Nope"), None);
+        assert_eq!(suggest("u"), None);
+        assert_eq!(suggest("a_very_long_word_that_nobody_knows"), None);
+        assert_eq!(suggestion_suffix("xy", ["name"]), "");
     }
 }

@@ -12,8 +12,8 @@ pub fn parse_bool(text: &str) -> Option<bool> {
 }
 
 /// Combines a sign and a magnitude. Returns `None` on overflow.
-pub(crate) fn signed(is_negative: bool, size: u64) -> Option<i64> {
-    if is_negative { 0i64.checked_sub_unsigned(size) } else { i64::try_from(size).ok() }
+pub(crate) fn signed(is_negative: bool, magnitude: u64) -> Option<i64> {
+    if is_negative { 0i64.checked_sub_unsigned(magnitude) } else { i64::try_from(magnitude).ok() }
 }
 
 /// Double-quotes `text` with Go's escapes: `\"`, `\\`, `\n`, `\x07`, `\u0085`.

@@ -52,14 +52,14 @@ impl std::error::Error for EncodingError {}
 /// # Errors
 /// Reports the position of the first invalid sequence.
 pub fn decode(bytes: Vec<u8>) -> Result<String, EncodingError> {
-    let text = letters(bytes)?;
+    let text = decode_bytes(bytes)?;
     // Convert classic Mac line endings; otherwise a line comment would extend to the end of the
     // file.
-    let is_old = text.contains('\r') && !text.contains('\n');
-    Ok(if is_old { text.replace('\r', "\n") } else { text })
+    let is_cr_only = text.contains('\r') && !text.contains('\n');
+    Ok(if is_cr_only { text.replace('\r', "\n") } else { text })
 }
 
-fn letters(bytes: Vec<u8>) -> Result<String, EncodingError> {
+fn decode_bytes(bytes: Vec<u8>) -> Result<String, EncodingError> {
     match bytes.as_slice() {
         [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => {
             Err(EncodingError { line: 1, column: 1, encoding: Encoding::Utf32 })
@@ -88,18 +88,18 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, EncodingError
 
 fn utf8(bytes: Vec<u8>) -> Result<String, EncodingError> {
     String::from_utf8(bytes).map_err(|error| {
-        let (good, bad) = error.as_bytes().split_at(error.utf8_error().valid_up_to());
+        let (valid, invalid) = error.as_bytes().split_at(error.utf8_error().valid_up_to());
         let is_text = |byte: &u8| !byte.is_ascii_control() || byte.is_ascii_whitespace();
-        let is_all_text = good.iter().chain(bad).all(is_text);
+        let is_all_text = valid.iter().chain(invalid).all(is_text);
         let encoding = if is_all_text { Encoding::Latin1 } else { Encoding::Binary };
-        EncodingError::after(&String::from_utf8_lossy(good), encoding)
+        EncodingError::after(&String::from_utf8_lossy(valid), encoding)
     })
 }
 
 impl EncodingError {
-    fn after(good: &str, encoding: Encoding) -> Self {
-        let line = good.rsplit('\n').next().unwrap_or_default();
-        let breaks = good.matches('\n').count();
+    fn after(valid: &str, encoding: Encoding) -> Self {
+        let line = valid.rsplit('\n').next().unwrap_or_default();
+        let breaks = valid.matches('\n').count();
         Self { line: breaks + 1, column: line.chars().count() + 1, encoding }
     }
 }
@@ -110,7 +110,7 @@ mod tests {
 
     use super::*;
 
-    fn said(bytes: &[u8]) -> (usize, usize, String) {
+    fn decode_error(bytes: &[u8]) -> (usize, usize, String) {
         let error = decode(bytes.to_vec()).unwrap_err();
         (error.line, error.column, error.to_string())
     }
@@ -123,14 +123,14 @@ mod tests {
 
     #[test]
     fn reports_unsupported_encoding_and_position() {
-        let (line, column, text) = said(b"x\n\xc3\xbc \xfc");
+        let (line, column, text) = decode_error(b"x\n\xc3\xbc \xfc");
         assert_eq!((line, column), (2, 3));
         assert!(text.contains("look like Latin-1 or Windows-1252"), "{text}");
-        assert!(said(b"\x7fELF\x02\xff").2.contains("nor any other text"));
-        assert!(said(b"\xff\xfe\0\0x\0\0\0").2.contains("UTF-32"));
-        let (line, column, text) = said(b"\xff\xfea\0\n\0\x00\xd8");
+        assert!(decode_error(b"\x7fELF\x02\xff").2.contains("nor any other text"));
+        assert!(decode_error(b"\xff\xfe\0\0x\0\0\0").2.contains("UTF-32"));
+        let (line, column, text) = decode_error(b"\xff\xfea\0\n\0\x00\xd8");
         assert!((line, column) == (2, 1) && text.contains("invalid UTF-16"), "{text}");
-        assert_eq!(said(b"\xfe\xff\0a\0").1, 2, "half a character");
+        assert_eq!(decode_error(b"\xfe\xff\0a\0").1, 2, "half a character");
     }
 
     #[test]
@@ -146,13 +146,13 @@ mod tests {
             let units = || text.encode_utf16();
             let little: Vec<u8> = units().flat_map(u16::to_le_bytes).collect();
             let big: Vec<u8> = units().flat_map(u16::to_be_bytes).collect();
-            for saved in [
+            for encoded in [
                 text.as_bytes().to_vec(),
                 [b"\xef\xbb\xbf", text.as_bytes()].concat(),
                 [b"\xff\xfe", &little[..]].concat(),
                 [b"\xfe\xff", &big[..]].concat(),
             ] {
-                prop_assert_eq!(decode(saved).unwrap(), text.as_str());
+                prop_assert_eq!(decode(encoded).unwrap(), text.as_str());
             }
             if text.starts_with(|first: char| matches!(first, ' '..='~')) {
                 prop_assert_eq!(decode(little).unwrap(), text.as_str());

@@ -3,7 +3,7 @@
 
 use serde_json::{Map, Value};
 
-use crate::{decoder::is_spelling_of, sanitize::shown};
+use crate::{decoder::is_spelling_of, sanitize::sanitize_name};
 
 /// Keys whose values are compared or dialed, and are not secret.
 const NAMES: [&str; 7] =
@@ -19,19 +19,19 @@ pub fn note(value: &str) -> &'static str {
 
 /// Returns a warning for the first name or address in `definition` with stray whitespace.
 pub fn warning(definition: &Map<String, Value>) -> Option<String> {
-    definition.iter().find_map(|(key, value)| below(key, value))
+    definition.iter().find_map(|(key, value)| check_value(key, value))
 }
 
-fn below(key: &str, value: &Value) -> Option<String> {
-    let among =
+fn check_value(key: &str, value: &Value) -> Option<String> {
+    let find_key =
         |names: &[&'static str]| names.iter().copied().find(|name| is_spelling_of(key, name));
     match value {
         Value::String(text) if text.trim() != text => {
-            let (name, text) = (among(&NAMES)?, shown(text));
+            let (name, text) = (find_key(&NAMES)?, sanitize_name(text));
             Some(format!("{name} \"{text}\" begins or ends with a space, which is kept; remove it"))
         }
-        Value::Array(items) => items.iter().find_map(|item| below(key, item)),
-        Value::Object(object) if among(&OPAQUE).is_none() => warning(object),
+        Value::Array(items) => items.iter().find_map(|item| check_value(key, item)),
+        Value::Object(object) if find_key(&OPAQUE).is_none() => warning(object),
         _ => None,
     }
 }
@@ -44,12 +44,14 @@ mod tests {
 
     #[test]
     fn checks_only_names_and_addresses() {
-        let of = |value: Value| warning(value.as_object().unwrap());
+        let warning_for = |value: Value| warning(value.as_object().unwrap());
         assert_eq!(
-            of(json!({"Name": "a b", "proxy": {"upstreams": [{"destination_peer": "b "}]}}))
-                .unwrap(),
+            warning_for(
+                json!({"Name": "a b", "proxy": {"upstreams": [{"destination_peer": "b "}]}})
+            )
+            .unwrap(),
             "DestinationPeer \"b \" begins or ends with a space, which is kept; remove it"
         );
-        assert_eq!(of(json!({"Name": "a", "Token": " x", "Meta": {"name": " x"}})), None);
+        assert_eq!(warning_for(json!({"Name": "a", "Token": " x", "Meta": {"name": " x"}})), None);
     }
 }

@@ -31,11 +31,11 @@ pub(crate) static STYLE: LazyLock<String> = LazyLock::new(|| {
         include_str!("../assets/components.css"),
         include_str!("../assets/pages.css"),
     );
-    let bare: String = sheet
+    let uncommented: String = sheet
         .split("/*")
         .map(|part| part.split_once("*/").map_or(part, |(_, rest)| rest))
         .collect();
-    let lines = bare.lines().map(str::trim).filter(|line| !line.is_empty());
+    let lines = uncommented.lines().map(str::trim).filter(|line| !line.is_empty());
     lines.collect::<Vec<_>>().join("\n")
 });
 
@@ -64,7 +64,7 @@ const SCRIPTS: [&str; 11] = [
 ];
 
 static SCRIPT: LazyLock<String> = LazyLock::new(|| {
-    SCRIPTS.iter().flat_map(|script| script.lines()).filter_map(bundled).collect()
+    SCRIPTS.iter().flat_map(|script| script.lines()).filter_map(bundle_line).collect()
 });
 
 static ASSETS: LazyLock<[Asset; 2]> = LazyLock::new(|| {
@@ -76,7 +76,7 @@ static ASSETS: LazyLock<[Asset; 2]> = LazyLock::new(|| {
 
 /// Converts a line of a module for the concatenated bundle by dropping `import` lines and `export`
 /// keywords.
-fn bundled(line: &str) -> Option<String> {
+fn bundle_line(line: &str) -> Option<String> {
     let is_import = line.starts_with("import ");
     (!is_import).then(|| line.strip_prefix("export ").unwrap_or(line).to_owned() + "\n")
 }
@@ -88,31 +88,31 @@ fn bundled(line: &str) -> Option<String> {
 /// After an upgrade, an open page may still request the old hash; it gets the new file.
 pub fn asset(name: &str) -> Option<&'static Asset> {
     let plain = match name.split('.').collect::<Vec<_>>().as_slice() {
-        [stem, _, ending] => format!("{stem}.{ending}"),
+        [stem, _, extension] => format!("{stem}.{extension}"),
         _ => name.to_owned(),
     };
     ASSETS.iter().find(|asset| asset.name == plain)
 }
 
 /// Returns the file name with the content hash inserted.
-pub(crate) fn address(name: &str) -> String {
+pub(crate) fn hashed_name(name: &str) -> String {
     match (asset(name), name.split_once('.')) {
-        (Some(asset), Some((stem, ending))) => format!("{stem}.{}.{ending}", asset.hash),
+        (Some(asset), Some((stem, extension))) => format!("{stem}.{}.{extension}", asset.hash),
         _ => name.to_owned(),
     }
 }
 
 impl Asset {
     /// Returns `true` if `name` contains the current content hash, so the response is immutable.
-    pub fn is_named(&self, name: &str) -> bool {
-        address(self.name) == name
+    pub fn matches_hashed_name(&self, name: &str) -> bool {
+        hashed_name(self.name) == name
     }
 
     fn new(name: &'static str, content_type: &'static str, text: &'static str) -> Self {
         let hash = hex::encode(&Sha256::digest(text)[..8]);
-        let mut packer = GzEncoder::new(Vec::new(), Compression::best());
+        let mut encoder = GzEncoder::new(Vec::new(), Compression::best());
         // Writing to memory cannot fail.
-        let gzip = packer.write_all(text.as_bytes()).and_then(|()| packer.finish());
+        let gzip = encoder.write_all(text.as_bytes()).and_then(|()| encoder.finish());
         Self { name, content_type, bytes: text.as_bytes(), gzip: gzip.unwrap_or_default(), hash }
     }
 }
@@ -123,11 +123,15 @@ mod tests {
 
     #[test]
     fn finds_asset_with_and_without_hash() {
-        let hashed = address("live.js");
+        let hashed = hashed_name("live.js");
         assert_ne!(hashed, "live.js");
         assert_eq!(asset(&hashed), asset("live.js"));
-        assert!(asset(&hashed).unwrap().is_named(&hashed));
-        assert!(!asset("live.0123456789abcdef.js").unwrap().is_named("ui.0123456789abcdef.css"));
+        assert!(asset(&hashed).unwrap().matches_hashed_name(&hashed));
+        assert!(
+            !asset("live.0123456789abcdef.js")
+                .unwrap()
+                .matches_hashed_name("ui.0123456789abcdef.css")
+        );
         assert_eq!((asset("other.css"), asset("")), (None, None));
     }
 
@@ -147,19 +151,19 @@ mod tests {
 
     #[test]
     fn assets_are_small_and_self_contained() {
-        let packed: usize = ASSETS.iter().map(|asset| asset.gzip.len()).sum();
-        assert!(packed < 30_000, "{packed} bytes");
+        let compressed_size: usize = ASSETS.iter().map(|asset| asset.gzip.len()).sum();
+        assert!(compressed_size < 30_000, "{compressed_size} bytes");
         for asset in ASSETS.iter() {
             assert!(!asset.gzip.is_empty());
             let text = std::str::from_utf8(asset.bytes).unwrap();
-            let foreign = text.replace("http://www.w3.org/2000/svg", "").contains("://");
-            assert!(!foreign, "{} references an external URL", asset.name);
+            let has_external_url = text.replace("http://www.w3.org/2000/svg", "").contains("://");
+            assert!(!has_external_url, "{} references an external URL", asset.name);
         }
     }
 
     #[test]
     fn minified_style_sheet_is_well_formed() {
-        let count = |mark| STYLE.matches(mark).count();
+        let count = |pattern| STYLE.matches(pattern).count();
         assert!(count("{") > 100 && count("{") == count("}"), "{}", *STYLE);
         assert_eq!((count("/*"), count("*/"), count("</"), count("://")), (0, 0, 0, 0));
     }

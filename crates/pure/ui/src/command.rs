@@ -3,13 +3,13 @@
 use askama::{Template, filters::HtmlSafe};
 use syntax::shell::quoted;
 
-use crate::look::Look;
+use crate::context::RenderContext;
 
 /// A collapsed panel of shell commands below a page or a form.
 #[derive(Clone, Debug, Default, Template)]
 #[template(path = "command.html")]
 pub(crate) struct Commands {
-    blocks: Vec<Vec<Piece>>,
+    blocks: Vec<Vec<Fragment>>,
     /// Explanation shown above the commands.
     note: String,
 }
@@ -18,11 +18,11 @@ impl HtmlSafe for Commands {}
 
 /// A fragment of a command.
 #[derive(Clone, Debug)]
-struct Piece {
+struct Fragment {
     text: String,
     /// The form value that the script substitutes as the user types: a field name, `body`, `flags`,
     /// `call` or `file`. Empty for static text.
-    follows: &'static str,
+    binding: &'static str,
     /// `true` if the value is quoted for a configuration file instead of a shell.
     is_in_file: bool,
 }
@@ -35,29 +35,29 @@ impl Commands {
 
     /// Adds another command.
     pub(crate) fn and(mut self, text: impl Into<String>) -> Self {
-        self.blocks.push(vec![Piece { text: text.into(), follows: "", is_in_file: false }]);
+        self.blocks.push(vec![Fragment { text: text.into(), binding: "", is_in_file: false }]);
         self
     }
 
     /// Appends static text to the last command.
     pub(crate) fn then(self, text: impl Into<String>) -> Self {
-        self.follow("", text)
+        self.append_bound("", text)
     }
 
     /// Appends a shell word that tracks a form field to the last command.
-    pub(crate) fn follow(mut self, follows: &'static str, text: impl Into<String>) -> Self {
+    pub(crate) fn append_bound(mut self, binding: &'static str, text: impl Into<String>) -> Self {
         if let Some(block) = self.blocks.last_mut() {
-            block.push(Piece { text: text.into(), follows, is_in_file: false });
+            block.push(Fragment { text: text.into(), binding, is_in_file: false });
         }
         self
     }
 
     /// Appends a quoted string that tracks a form field to the last block, which is a configuration
     /// file.
-    pub(crate) fn follow_in_file(mut self, follows: &'static str, text: &str) -> Self {
+    pub(crate) fn append_bound_in_file(mut self, binding: &'static str, text: &str) -> Self {
         if let Some(block) = self.blocks.last_mut() {
             let text = serde_json::Value::from(text).to_string();
-            block.push(Piece { text, follows, is_in_file: true });
+            block.push(Fragment { text, binding, is_in_file: true });
         }
         self
     }
@@ -68,17 +68,17 @@ impl Commands {
     }
 
     /// Adds a `curl` command that sends `GET` to the API path `call`.
-    pub(crate) fn and_get(self, look: &Look<'_>, call: &str) -> Self {
-        self.and_curl(look, "", call)
+    pub(crate) fn and_get(self, context: &RenderContext<'_>, call: &str) -> Self {
+        self.and_curl(context, "", call)
     }
 
     /// Adds a `curl` command that sends `DELETE` to the API path `call`.
-    pub(crate) fn and_delete(self, look: &Look<'_>, call: &str) -> Self {
-        self.and_curl(look, "--request DELETE ", call)
+    pub(crate) fn and_delete(self, context: &RenderContext<'_>, call: &str) -> Self {
+        self.and_curl(context, "--request DELETE ", call)
     }
 
     /// Adds a `curl` command with the given options.
-    pub(crate) fn and_curl(self, look: &Look<'_>, options: &str, call: &str) -> Self {
-        self.and(look.curl(options) + &quoted(&look.url(call)))
+    pub(crate) fn and_curl(self, context: &RenderContext<'_>, options: &str, call: &str) -> Self {
+        self.and(context.curl(options) + &quoted(&context.url(call)))
     }
 }

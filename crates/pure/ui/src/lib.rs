@@ -9,11 +9,11 @@
 //!
 //! 1. [`Page::parse`] parses the still-escaped path and query. `None`, or another datacenter, is a
 //!    404.
-//! 2. [`Live`] holds the leader's result for `PeeringList`, since only the leader has stream state.
-//! 3. [`Page::facts`] reads the page's data through a `state::Reader`, whose dependencies, together
-//!    with changes of [`Live`], determine when the page must be refreshed.
-//! 4. [`Facts`] renders as HTML inside a [`Shell`]. The status is 200, or 404 unless
-//!    [`Facts::is_found`]; the response must carry [`CONTENT_SECURITY_POLICY`].
+//! 2. [`LivePeerings`] holds the leader's result for `PeeringList`, since only the leader has stream state.
+//! 3. [`Page::data`] reads the page's data through a `state::Reader`, whose dependencies, together
+//!    with changes of [`LivePeerings`], determine when the page must be refreshed.
+//! 4. [`PageData`] renders as HTML inside a [`Shell`]. The status is 200, or 404 unless
+//!    [`PageData::is_found`]; the response must carry [`CONTENT_SECURITY_POLICY`].
 //!
 //! Other routes:
 //!
@@ -21,32 +21,32 @@
 //! * `GET {base}assets/NAME` serves an [`asset`].
 //! * `GET {base}live?page=PATH&mark=MARK` is a `text/event-stream`. PATH, unescaped once, is a
 //!   page's path and query. The server keeps the [`Parts`] that it sent last: initially the page's
-//!   own if their [`Parts::mark`] is MARK, and none otherwise. After each change it sends
-//!   [`Part::event`] for each of [`Parts::since`]. It sends [`beat`] at the start and every ten
+//!   own if their [`Parts::fingerprint`] is MARK, and none otherwise. After each change it sends
+//!   [`Part::event`] for each of [`Parts::changed_since`]. It sends [`heartbeat_event`] at the start and every ten
 //!   seconds.
 
 mod url;
 
-mod place;
+mod location;
 
 pub mod page;
 
 mod live;
 
-pub mod facts;
+pub mod data;
 
 mod asset;
 mod shell;
 
 mod command;
-mod look;
+mod context;
 mod part;
 mod view;
 
 pub use asset::{Asset, CONTENT_SECURITY_POLICY, asset};
-pub use facts::Facts;
-pub use live::Live;
+pub use data::PageData;
+pub use live::LivePeerings;
+pub use location::PageLocation;
 pub use page::Page;
-pub use part::{Part, Parts, beat};
-pub use place::Place;
-pub use shell::{IntentionPolicy, Shell, Switch, Visitor};
+pub use part::{Part, Parts, heartbeat_event};
+pub use shell::{IntentionPolicy, Shell, Toggle, Visitor};

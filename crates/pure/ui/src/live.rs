@@ -6,11 +6,11 @@ use model::{Str, peering::StoredPeering};
 
 /// Peerings as reported by the leader, with their current stream state and timestamps.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
-pub struct Live {
+pub struct LivePeerings {
     by_id: BTreeMap<Str, Arc<StoredPeering>>,
 }
 
-impl Live {
+impl LivePeerings {
     /// Builds the state from the leader's result for [`state::query::PeeringList`].
     pub fn new(peerings: impl IntoIterator<Item = Arc<StoredPeering>>) -> Self {
         let by_id = peerings.into_iter().map(|row| (row.peering.id.clone(), row));
@@ -19,7 +19,7 @@ impl Live {
 
     /// Overlays the leader's stream state on a stored peering. The store may be newer, so a peering
     /// that has since been deleted is not reported as active.
-    pub(crate) fn over(&self, stored: &Arc<StoredPeering>) -> Arc<StoredPeering> {
+    pub(crate) fn overlay(&self, stored: &Arc<StoredPeering>) -> Arc<StoredPeering> {
         let Some(live) = self.by_id.get(&stored.peering.id) else { return stored.clone() };
         let mut row = StoredPeering::clone(stored);
         if row.peering.state.is_live() {

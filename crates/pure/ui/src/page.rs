@@ -8,20 +8,20 @@ mod path;
 use model::Str;
 use serde::{Deserialize, Serialize};
 
-pub use acl::{Acl, Noun, Opened};
+pub use acl::{Acl, AclKind, AclView};
 pub use dialog::Dialog;
-pub(crate) use list::HERE;
-pub use list::{List, Sort};
+pub(crate) use list::LOCAL_CLUSTER;
+pub use list::{ListOptions, Sort};
 
-use crate::{place::Place, url};
+use crate::{location::PageLocation, url};
 
 /// A parsed page URL.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Page {
-    pub place: Place,
+    pub location: PageLocation,
     pub topic: Topic,
     /// Search, filters and sort order.
-    pub list: List,
+    pub list: ListOptions,
     /// The open dialog, if any.
     pub dialog: Option<Dialog>,
 }
@@ -36,7 +36,7 @@ pub enum Topic {
     Service { name: Str },
     Nodes,
     Node { name: Str },
-    Intentions(Draft),
+    Intentions(IntentionDraft),
     Keys { folder: Str },
     Key { key: Str },
     NewKey { folder: Str },
@@ -55,7 +55,7 @@ pub enum Tab {
 
 /// Initial values of the intention form.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
-pub struct Draft {
+pub struct IntentionDraft {
     /// The source's peer; empty if local.
     pub peer: Str,
     pub source: Str,
@@ -72,11 +72,11 @@ impl Page {
     /// if no page matches.
     pub fn parse(path: &str, query: &str) -> Option<Self> {
         let mut parts: Vec<String> = path.split('/').map(url::decode).collect();
-        let place = Place::take(&mut parts)?;
+        let location = PageLocation::take(&mut parts)?;
         let parts: Vec<&str> = parts.iter().map(String::as_str).collect();
         let pairs: Vec<(String, String)> = url::pairs(query).collect();
-        let value = |wanted: &str| -> Str {
-            let found = pairs.iter().find(|(name, _)| name == wanted);
+        let value = |key: &str| -> Str {
+            let found = pairs.iter().find(|(name, _)| name == key);
             found.map_or("", |(_, value)| value.as_str()).into()
         };
         let topic = match parts.as_slice() {
@@ -85,28 +85,28 @@ impl Page {
             ["peers"] | ["peers", ""] => Topic::Peers,
             ["peers", name, "export"] => Topic::Exports { peer: (*name).into() },
             ["peers", name, rest @ ..] => {
-                Topic::Peer { name: (*name).into(), tab: Tab::of(rest.first().copied()) }
+                Topic::Peer { name: (*name).into(), tab: Tab::from_segment(rest.first().copied()) }
             }
             ["nodes"] | ["nodes", ""] => Topic::Nodes,
             ["nodes", name, ..] => Topic::Node { name: (*name).into() },
-            ["intentions", ..] => Topic::Intentions(Draft {
+            ["intentions", ..] => Topic::Intentions(IntentionDraft {
                 peer: value("source-peer"),
                 source: value("source"),
                 destination: value("destination"),
             }),
-            ["kv", rest @ ..] => keys(rest),
+            ["kv", rest @ ..] => parse_kv_path(rest),
             ["acls", rest @ ..] => Topic::Acl(Acl::parse(rest)?),
             ["login"] => Topic::Login,
             _ => return None,
         };
         let dialog = Dialog::read(&pairs);
-        Some(Self { place, topic, list: List::read(&pairs), dialog })
+        Some(Self { location, topic, list: ListOptions::read(&pairs), dialog })
     }
 }
 
 /// Parses a KV path: `a/b/` is a folder, `a/b/edit` the key `a/b`, and `a/b/create` a new key in
 /// `a/b/`.
-fn keys(parts: &[&str]) -> Topic {
+fn parse_kv_path(parts: &[&str]) -> Topic {
     let joined = |parts: &[&str]| -> Str { parts.join("/").into() };
     match parts {
         [] | [""] => Topic::Keys { folder: "".into() },
@@ -121,11 +121,11 @@ fn keys(parts: &[&str]) -> Topic {
 }
 
 impl Tab {
-    fn of(part: Option<&str>) -> Self {
-        let named = |tab: &Self| part == Some(tab.path());
+    fn from_segment(part: Option<&str>) -> Self {
+        let matches_segment = |tab: &Self| part == Some(tab.path());
         [Self::Imported, Self::Exported, Self::Addresses]
             .into_iter()
-            .find(named)
+            .find(matches_segment)
             .unwrap_or(Self::Overview)
     }
 
@@ -161,10 +161,10 @@ mod tests {
         );
         assert_eq!(topic("dc1"), Some(Topic::Services));
         assert_eq!(topic(":east/dc1/nodes/a%2Fb"), Some(Topic::Node { name: "a/b".into() }));
-        let acl = |noun, open| Some(Topic::Acl(Acl { noun, open }));
-        assert_eq!(topic("dc1/acls"), acl(Noun::Tokens, Opened::List));
-        assert_eq!(topic("dc1/acls/policies/create"), acl(Noun::Policies, Opened::New));
-        assert_eq!(topic("dc1/acls/roles/r1"), acl(Noun::Roles, Opened::One("r1".into())));
+        let acl = |kind, open| Some(Topic::Acl(Acl { kind, open }));
+        assert_eq!(topic("dc1/acls"), acl(AclKind::Tokens, AclView::List));
+        assert_eq!(topic("dc1/acls/policies/create"), acl(AclKind::Policies, AclView::New));
+        assert_eq!(topic("dc1/acls/roles/r1"), acl(AclKind::Roles, AclView::One("r1".into())));
         assert_eq!((topic(""), topic("dc1/nonsense"), topic("dc1/acls/x")), (None, None, None));
     }
 

@@ -19,9 +19,9 @@ pub struct Part {
     /// The element's outer HTML.
     pub html: String,
     /// The element's HTML with each nested part replaced by a placeholder.
-    frame: String,
+    skeleton: String,
     /// Index of the enclosing part.
-    within: Option<usize>,
+    parent: Option<usize>,
 }
 
 /// All parts of a page, parents before their children.
@@ -29,32 +29,32 @@ pub struct Part {
 pub struct Parts(Vec<Part>);
 
 /// Removes the part markers from a page.
-pub(crate) fn unmarked(html: &str) -> String {
+pub(crate) fn strip_markers(html: &str) -> String {
     html.replace(BEGIN, "").replace(END, "")
 }
 
 impl Parts {
     /// Extracts the parts of a rendered page.
-    pub(crate) fn of(html: &str) -> Self {
+    pub(crate) fn extract(html: &str) -> Self {
         let (mut parts, mut open): (Vec<Part>, Vec<usize>) = (Vec::new(), Vec::new());
         let mut rest = html;
-        while let Some(at) = rest.find("<!--") {
-            let (text, mark) = rest.split_at(at);
+        while let Some(index) = rest.find("<!--") {
+            let (text, comment) = rest.split_at(index);
             extend(&mut parts, &open, text);
-            rest = if let Some(after) = mark.strip_prefix(BEGIN) {
+            rest = if let Some(after) = comment.strip_prefix(BEGIN) {
                 let id = first_id(after).to_owned();
                 if let Some(outer) = open.last() {
-                    let _ = write!(parts[*outer].frame, "<!--{id}-->");
+                    let _ = write!(parts[*outer].skeleton, "<!--{id}-->");
                 }
-                let within = open.last().copied();
+                let parent = open.last().copied();
                 open.push(parts.len());
-                parts.push(Part { id, html: String::new(), frame: String::new(), within });
+                parts.push(Part { id, html: String::new(), skeleton: String::new(), parent });
                 after
-            } else if let Some(after) = mark.strip_prefix(END) {
+            } else if let Some(after) = comment.strip_prefix(END) {
                 open.pop();
                 after
             } else {
-                let (begin, after) = mark.split_at(4);
+                let (begin, after) = comment.split_at(4);
                 extend(&mut parts, &open, begin);
                 after
             };
@@ -68,14 +68,14 @@ impl Parts {
 
     /// Returns the parts to send to a browser that shows `older`. If a part was added, removed or
     /// moved, its parent is sent instead.
-    pub fn since(&self, older: &Self) -> Vec<&Part> {
+    pub fn changed_since(&self, older: &Self) -> Vec<&Part> {
         let frames: BTreeMap<&str, &str> =
-            older.0.iter().map(|part| (part.id.as_str(), part.frame.as_str())).collect();
+            older.0.iter().map(|part| (part.id.as_str(), part.skeleton.as_str())).collect();
         let (mut covered, mut changed) = (vec![false; self.0.len()], Vec::new());
-        for (at, part) in self.0.iter().enumerate() {
-            covered[at] = part.within.is_some_and(|outer| covered[outer]);
-            if !covered[at] && frames.get(part.id.as_str()) != Some(&part.frame.as_str()) {
-                covered[at] = true;
+        for (index, part) in self.0.iter().enumerate() {
+            covered[index] = part.parent.is_some_and(|outer| covered[outer]);
+            if !covered[index] && frames.get(part.id.as_str()) != Some(&part.skeleton.as_str()) {
+                covered[index] = true;
                 changed.push(part);
             }
         }
@@ -83,9 +83,9 @@ impl Parts {
     }
 
     /// Returns a short hash that identifies this version of the page.
-    pub fn mark(&self) -> String {
+    pub fn fingerprint(&self) -> String {
         let mut hash = Sha256::new();
-        self.0.iter().for_each(|part| hash.update(&part.frame));
+        self.0.iter().for_each(|part| hash.update(&part.skeleton));
         hex::encode(&hash.finalize()[..6])
     }
 }
@@ -102,16 +102,16 @@ impl Part {
 }
 
 /// Encodes a heartbeat event, which carries the server's time.
-pub fn beat(now: Timestamp) -> String {
+pub fn heartbeat_event(now: Timestamp) -> String {
     format!("event: beat\ndata: {now}\n\n")
 }
 
 fn extend(parts: &mut [Part], open: &[usize], text: &str) {
-    for at in open {
-        parts[*at].html.push_str(text);
+    for index in open {
+        parts[*index].html.push_str(text);
     }
-    if let Some(at) = open.last() {
-        parts[*at].frame.push_str(text);
+    if let Some(index) = open.last() {
+        parts[*index].skeleton.push_str(text);
     }
 }
 
@@ -128,33 +128,33 @@ mod tests {
         let row =
             |(id, text): &(&str, &str)| format!(r#"<!--[--><li id="{id}">{text}</li><!--]-->"#);
         let rows: String = rows.iter().map(row).collect();
-        Parts::of(&format!(r#"<p><!--[--><ul id="list">{rows}</ul><!--]--></p>"#))
+        Parts::extract(&format!(r#"<p><!--[--><ul id="list">{rows}</ul><!--]--></p>"#))
     }
 
-    fn sent(new: &Parts, old: &Parts) -> Vec<String> {
-        new.since(old).into_iter().map(|part| part.html.clone()).collect()
+    fn changed_html(new: &Parts, old: &Parts) -> Vec<String> {
+        new.changed_since(old).into_iter().map(|part| part.html.clone()).collect()
     }
 
     #[test]
     fn changed_row_is_sent_alone() {
         let (old, new) = (list(&[("a", "1"), ("b", "2")]), list(&[("a", "1"), ("b", "3")]));
-        assert_eq!(sent(&new, &old), [r#"<li id="b">3</li>"#]);
-        assert_eq!(sent(&new, &new), Vec::<String>::new());
-        assert_ne!(old.mark(), new.mark());
+        assert_eq!(changed_html(&new, &old), [r#"<li id="b">3</li>"#]);
+        assert_eq!(changed_html(&new, &new), Vec::<String>::new());
+        assert_ne!(old.fingerprint(), new.fingerprint());
     }
 
     #[test]
     fn added_or_removed_row_resends_its_list() {
         let (old, new) = (list(&[("a", "1")]), list(&[("b", "2"), ("a", "1")]));
-        let whole = r#"<ul id="list"><li id="b">2</li><li id="a">1</li></ul>"#;
-        assert_eq!(sent(&new, &old), [whole]);
-        assert_eq!(sent(&list(&[]), &old), [r#"<ul id="list"></ul>"#]);
-        assert_eq!(sent(&new, &Parts::default()), [whole]);
+        let full_list = r#"<ul id="list"><li id="b">2</li><li id="a">1</li></ul>"#;
+        assert_eq!(changed_html(&new, &old), [full_list]);
+        assert_eq!(changed_html(&list(&[]), &old), [r#"<ul id="list"></ul>"#]);
+        assert_eq!(changed_html(&new, &Parts::default()), [full_list]);
     }
 
     #[test]
     fn event_prefixes_every_line_with_data() {
-        let part = Parts::of("<!--[--><p id=\"a\">x\n\ny\r\nz</p><!--]-->").0.remove(0);
+        let part = Parts::extract("<!--[--><p id=\"a\">x\n\ny\r\nz</p><!--]-->").0.remove(0);
         assert_eq!(
             part.event(),
             "event: part\ndata: <p id=\"a\">x\ndata: \ndata: y\ndata: z</p>\n\n"

@@ -12,7 +12,7 @@ pub struct Shell {
     /// Base URL of the HTTP API for `curl` commands, such as `http://127.0.0.1:8500`.
     pub address: Str,
     /// The state of `peering.enabled`.
-    pub peering: Switch,
+    pub peering: Toggle,
     pub visitor: Visitor,
     /// The decision for calls that no intention matches.
     pub intention_policy: IntentionPolicy,
@@ -31,23 +31,23 @@ pub struct IntentionPolicy {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Visitor {
     /// ACLs are disabled, so users are not identified.
-    Anybody,
+    AclsDisabled,
     /// The request has no token.
     Anonymous,
     /// The request has a valid token.
-    Holder {
+    Authenticated {
         /// The token's description.
         name: Str,
         /// The token's accessor ID.
         accessor: Str,
     },
     /// The token was deleted or has expired. The page is rendered as for an anonymous user.
-    Former,
+    InvalidToken,
 }
 
 /// A feature that the operator can enable.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Switch {
+pub enum Toggle {
     On,
     Off {
         /// The configuration that enables it, such as `peering { enabled = true }`.
@@ -63,8 +63,8 @@ impl Shell {
             version: version.into(),
             base: "/ui/".into(),
             address: "http://127.0.0.1:8500".into(),
-            peering: Switch::On,
-            visitor: Visitor::Anybody,
+            peering: Toggle::On,
+            visitor: Visitor::AclsDisabled,
             intention_policy: IntentionPolicy { allows_local: true, allows_peers: false },
         }
     }
@@ -72,8 +72,8 @@ impl Shell {
     /// Returns the configuration that would enable peering, or `None` if it is enabled.
     pub(crate) fn peering_setting(&self) -> Option<&str> {
         match &self.peering {
-            Switch::On => None,
-            Switch::Off { setting } => Some(setting),
+            Toggle::On => None,
+            Toggle::Off { setting } => Some(setting),
         }
     }
 }

@@ -36,7 +36,7 @@ pub(crate) fn element_id(kind: &str, names: &[&str]) -> String {
 /// Returns `true` if a browser would request this path unchanged. Browsers resolve `.` and `..`
 /// segments even when encoded, so a request for the key `../peering/east` would reach another
 /// endpoint.
-pub(crate) fn survives(key: &str) -> bool {
+pub(crate) fn is_normalized(key: &str) -> bool {
     !key.split('/').any(|part| matches!(part, "." | ".."))
 }
 
@@ -90,7 +90,7 @@ mod tests {
 
     #[test]
     fn detects_dot_segments() {
-        assert!(survives("a/b.c/...") && survives(""));
-        assert!(!survives("../peering/east") && !survives("a/./b"));
+        assert!(is_normalized("a/b.c/...") && is_normalized(""));
+        assert!(!is_normalized("../peering/east") && !is_normalized("a/./b"));
     }
 }

@@ -1,17 +1,18 @@
 //! Renders page data as HTML. Each page and each shared component has one module and one template.
 
-mod absent;
 mod acl;
-mod answer;
+mod allowed_callers;
 mod bar;
 mod button;
 mod callers;
 mod checks;
 mod cluster;
 mod delete;
+mod error;
 mod exports;
-mod foot;
-mod fresh;
+mod footer;
+mod form_error;
+mod freshness;
 mod intentions;
 mod key;
 mod keys;
@@ -19,12 +20,11 @@ mod login;
 mod menu;
 mod node;
 mod nodes;
+mod not_found;
 mod note;
 mod peer;
 mod peer_dialogs;
 mod peers;
-mod reach;
-mod refused;
 mod rule;
 mod service;
 mod services;
@@ -36,49 +36,58 @@ use askama::Template;
 use model::Str;
 
 use crate::{
-    facts::{Body, Facts},
-    look::Look,
+    context::RenderContext,
+    data::{Body, PageData},
     page::Topic,
-    part::{Parts, unmarked},
+    part::{Parts, strip_markers},
     shell::Shell,
 };
 
 /// The SVG sprite that is inlined in every page.
 const ICONS: &str = include_str!("../assets/icons.svg");
 
-impl Facts {
+impl PageData {
     /// Renders the complete page.
     pub fn html(&self, shell: &Shell) -> String {
-        let mark = self.parts(shell).mark();
-        unmarked(&self.render(&Look { shell, facts: self, now: Some(self.now), mark: &mark }))
+        let fingerprint = self.parts(shell).fingerprint();
+        strip_markers(&self.render(&RenderContext {
+            shell,
+            data: self,
+            now: Some(self.now),
+            mark: &fingerprint,
+        }))
     }
 
     /// Renders the parts of the page that update live.
     pub fn parts(&self, shell: &Shell) -> Parts {
-        Parts::of(&self.render(&Look { shell, facts: self, now: None, mark: "" }))
+        Parts::extract(&self.render(&RenderContext { shell, data: self, now: None, mark: "" }))
     }
 
-    fn render(&self, look: &Look<'_>) -> String {
+    fn render(&self, context: &RenderContext<'_>) -> String {
         match &self.body {
-            Body::Peers => drawn(&peers::View::new(look)),
+            Body::Peers => render_template(&peers::View::new(context)),
             Body::Peer(peer) => match self.peer(&peer.name) {
-                Some(row) => drawn(&peer::View::new(look, row, peer)),
+                Some(row) => render_template(&peer::View::new(context, row, peer)),
                 None => String::new(),
             },
-            Body::Services(rows) => drawn(&services::View::new(look, rows)),
-            Body::Service(service) => drawn(&service::View::new(look, service)),
-            Body::Nodes(rows) => drawn(&nodes::View::new(look, rows)),
-            Body::Node(node) => drawn(&node::View::new(look, node)),
-            Body::Intentions(facts) => match &self.page.topic {
-                Topic::Intentions(draft) => drawn(&intentions::View::new(look, facts, draft)),
+            Body::Services(rows) => render_template(&services::View::new(context, rows)),
+            Body::Service(service) => render_template(&service::View::new(context, service)),
+            Body::Nodes(rows) => render_template(&nodes::View::new(context, rows)),
+            Body::Node(node) => render_template(&node::View::new(context, node)),
+            Body::Intentions(data) => match &self.page.topic {
+                Topic::Intentions(draft) => {
+                    render_template(&intentions::View::new(context, data, draft))
+                }
                 _ => String::new(),
             },
-            Body::Exports(facts) => drawn(&exports::View::new(look, facts)),
-            Body::Keys(facts) => drawn(&keys::View::new(look, facts)),
-            Body::Acls(facts) => acl::render(look, facts),
-            Body::Login(providers) => drawn(&login::View::new(look, providers)),
-            Body::Refused { said } => drawn(&refused::View::new(look, said)),
-            Body::Absent { kind, name } => drawn(&absent::View::new(look, kind, name)),
+            Body::Exports(data) => render_template(&exports::View::new(context, data)),
+            Body::Keys(data) => render_template(&keys::View::new(context, data)),
+            Body::Acls(data) => acl::render(context, data),
+            Body::Login(providers) => render_template(&login::View::new(context, providers)),
+            Body::Error { message } => render_template(&error::View::new(context, message)),
+            Body::NotFound { kind, name } => {
+                render_template(&not_found::View::new(context, kind, name))
+            }
         }
     }
 }
@@ -89,6 +98,6 @@ fn joined<'s>(words: impl IntoIterator<Item = &'s Str>) -> String {
 }
 
 /// Renders a template. This can fail only if a `Display` implementation fails, and none does.
-fn drawn(template: &impl Template) -> String {
+fn render_template(template: &impl Template) -> String {
     template.render().unwrap_or_default()
 }

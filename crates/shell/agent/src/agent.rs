@@ -24,22 +24,22 @@ use tokio::sync::{Mutex as AsyncMutex, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
-    ApiListeners, AuditLog, Connections, Events, Keyrings, Leaves, LoadError, LogFeed, OwnTokens,
-    StartError,
+    AgentTokens, ApiListeners, AuditLog, Connections, Events, Keyrings, LeafCertCache, LoadError,
+    LogFeed, StartError,
     configuration::{auto_reload::FileWatcher, bootstrap_entries, load::load},
     leaf_certs,
     local::{Local, LocalError, Settings, cluster_catalog::ClusterCatalog},
     net::{
-        dns::{self, Asking, Dns, DnsSockets},
+        dns::{self, Dns, DnsContext, DnsSockets},
         grpc::Grpc,
         listeners::Listeners,
         rate_limiter::RateLimiter,
         socket_files::SocketFiles,
     },
     storage::{
-        data_dir::{DataDir, or_runs_already},
+        data_dir::{DataDir, explain_bind_error},
         node_id,
-        partitions::Former,
+        partitions::FormerPartitions,
     },
     tls::{
         expiry::{self, Certificates},
@@ -56,11 +56,11 @@ pub struct Agent {
 #[derive(Debug)]
 struct Shared {
     /// Configuration at startup.
-    first_config: Arc<AgentConfig>,
+    startup_config: Arc<AgentConfig>,
     /// The configuration as of the last reload.
     config: watch::Sender<Arc<AgentConfig>>,
     /// Cancels the task that writes the bootstrap config entries.
-    entries: Mutex<CancellationToken>,
+    bootstrap_cancel: Mutex<CancellationToken>,
     /// Serializes reloads.
     reloading: AsyncMutex<()>,
     /// Command-line arguments, needed to reload the configuration.
@@ -74,8 +74,8 @@ struct Shared {
     cluster: ClusterClient,
     metrics: Arc<Metrics>,
     local: Local,
-    leaves: Leaves,
-    own_tokens: OwnTokens,
+    leaf_certs: LeafCertCache,
+    agent_tokens: AgentTokens,
     dns: Dns,
     tls: Arc<ListenerTls>,
     /// Operator-supplied certificates, tracked for expiry warnings.
@@ -113,15 +113,16 @@ impl Agent {
         let data_dir = config.data_dir.clone();
         let bound = Listeners::bind(&config);
         let Listeners { api, dns, grpc, grpc_tls } =
-            bound.map_err(|error| or_runs_already(error, data_dir.as_deref()))?;
-        let socket_files = SocketFiles::of(&config.listeners);
-        let held = data_dir.as_deref().map(DataDir::take).transpose()?;
-        let settled = node_id::settle(&config.node.id, data_dir.as_deref())?;
-        let node_id = settled.id.clone();
-        let former = Former::settle(&config.node.partition, data_dir.as_deref())?;
+            bound.map_err(|error| explain_bind_error(error, data_dir.as_deref()))?;
+        let socket_files = SocketFiles::new(&config.listeners);
+        let data_dir_lock = data_dir.as_deref().map(DataDir::acquire).transpose()?;
+        let resolved_id = node_id::resolve(&config.node.id, data_dir.as_deref())?;
+        let node_id = resolved_id.id.clone();
+        let former = FormerPartitions::load(&config.node.partition, data_dir.as_deref())?;
         let server = Server::open(server_options(&config, &node_id, Arc::default())).await?;
-        settled.warn_of_missing_files(server.has_new_log(), data_dir.as_deref());
-        match Self::start_around(&server, args, config, node_id, held, dns, tls).await {
+        resolved_id.warn_of_missing_files(server.has_new_log(), data_dir.as_deref());
+        match Self::start_with_server(&server, args, config, node_id, data_dir_lock, dns, tls).await
+        {
             Ok((agent, services)) => {
                 *agent.shared.socket_files.lock() = Some(socket_files);
                 for listener in grpc {
@@ -134,11 +135,11 @@ impl Agent {
                     agent.shutdown().await;
                     return Err(error);
                 }
-                agent.leave_former(former);
+                agent.leave_former_partitions(former);
                 agent.reload_on_changes(watcher);
                 agent.watch_certificates();
-                agent.renew_leaves();
-                agent.tell_coordinate();
+                agent.renew_leaf_certs();
+                agent.publish_coordinate();
                 agent.send_metrics();
                 Ok((agent, api))
             }
@@ -150,24 +151,25 @@ impl Agent {
     }
 
     /// Starts the components that depend on the server.
-    async fn start_around(
+    async fn start_with_server(
         server: &Server,
         args: AgentArgs,
         config: AgentConfig,
         node_id: String,
-        held: Option<DataDir>,
+        data_dir_lock: Option<DataDir>,
         dns: DnsSockets,
         tls: TlsFiles,
     ) -> Result<(Self, Grpc), StartError> {
         let local = Local::open(Settings {
-            node: Node { partition: config.node.partition.as_str().into(), ..server.own_node() },
+            node: Node { partition: config.node.partition.as_str().into(), ..server.local_node() },
             data_dir: config.data_dir.clone(),
             checks: config.checks.clone(),
             sidecar_ports: config.ports.sidecar.clone(),
             central_config: config.central_service_config,
         })?;
         let cluster = server.cluster();
-        let leaves = Leaves::new(cluster.clone(), config.node.datacenter.as_str().into());
+        let leaf_certs =
+            LeafCertCache::new(cluster.clone(), config.node.datacenter.as_str().into());
         let (tasks, stopping) = (TaskTracker::new(), CancellationToken::new());
         for warning in &tls.warnings {
             tracing::warn!("{warning}");
@@ -176,9 +178,9 @@ impl Agent {
         certificates.replace(tls.certificates.clone());
         certificates.warn();
         let certificate = Arc::clone(server.certificate());
-        let configs =
+        let tls_configs =
             tls.configs(&certificate).map_err(|error| StartError::Tls(error.to_string()))?;
-        let tls = Arc::new(ListenerTls::new(certificate, configs));
+        let tls = Arc::new(ListenerTls::new(certificate, tls_configs));
         let services = Grpc::new(
             server.grpc_routes(),
             Arc::clone(&tls),
@@ -186,35 +188,35 @@ impl Agent {
             tasks.clone(),
             stopping.clone(),
         );
-        let own_tokens = OwnTokens::open(&config.own_tokens, config.data_dir.as_deref())?;
+        let agent_tokens = AgentTokens::open(&config.agent_tokens, config.data_dir.as_deref())?;
         let keyrings = Keyrings::open(&config.gossip_keys, config.data_dir.as_deref())?;
         let audit = AuditLog::open(&config.audit)?;
         let metrics = Arc::clone(&server.options().metrics);
         let rate_limiter = RateLimiter::new(Arc::clone(&metrics), config.limits.requests);
-        let asking = Asking {
+        let dns_context = DnsContext {
             cluster: cluster.clone(),
-            tokens: own_tokens.clone(),
+            tokens: agent_tokens.clone(),
             limiter: rate_limiter.clone(),
             metrics: Arc::clone(&metrics),
         };
-        let dns = dns::serve(dns, asking, dns_settings(&config), &tasks, &stopping)
+        let dns = dns::serve(dns, dns_context, dns_settings(&config), &tasks, &stopping)
             .map_err(StartError::Dns)?;
         let config = Arc::new(config);
         let agent = Self {
             shared: Arc::new(Shared {
-                first_config: Arc::clone(&config),
+                startup_config: Arc::clone(&config),
                 config: watch::Sender::new(config),
-                entries: Mutex::default(),
+                bootstrap_cancel: Mutex::default(),
                 args,
                 node_id,
-                data_dir: Mutex::new(held),
+                data_dir: Mutex::new(data_dir_lock),
                 socket_files: Mutex::default(),
                 server: server.clone(),
                 cluster,
                 metrics,
                 local,
-                leaves,
-                own_tokens,
+                leaf_certs,
+                agent_tokens,
                 dns,
                 tls,
                 certificates,
@@ -261,8 +263,8 @@ impl Agent {
     /// pending from before a reload.
     fn write_entries(&self, entries: Vec<ConfigEntry>) {
         let stop = self.stopping().child_token();
-        let mut earlier = self.shared.entries.lock();
-        std::mem::replace(&mut *earlier, stop.clone()).cancel();
+        let mut previous = self.shared.bootstrap_cancel.lock();
+        std::mem::replace(&mut *previous, stop.clone()).cancel();
         let agent = self.clone();
         self.spawn(async move {
             let writing = Box::pin(bootstrap_entries::write(entries, agent.cluster()));
@@ -272,7 +274,7 @@ impl Agent {
     }
 
     /// Deregisters this node from its previous partitions.
-    fn leave_former(&self, former: Former) {
+    fn leave_former_partitions(&self, former: FormerPartitions) {
         let agent = self.clone();
         self.spawn(async move {
             let leaving = Box::pin(former.leave(agent.local().node(), agent.cluster()));
@@ -285,7 +287,7 @@ impl Agent {
     fn watch_certificates(&self) {
         let agent = self.clone();
         self.spawn(async move {
-            let sleep = || tokio::time::sleep(expiry::EVERY);
+            let sleep = || tokio::time::sleep(expiry::WARNING_INTERVAL);
             while agent.stopping().run_until_cancelled(sleep()).await.is_some() {
                 agent.shared.certificates.warn();
             }
@@ -308,23 +310,26 @@ impl Agent {
     }
 
     /// Spawns the leaf certificate renewal task.
-    fn renew_leaves(&self) {
+    fn renew_leaf_certs(&self) {
         let agent = self.clone();
         self.spawn(async move {
-            agent.stopping().run_until_cancelled(leaf_certs::keep(agent.leaves())).await;
+            agent
+                .stopping()
+                .run_until_cancelled(leaf_certs::run_renewals(agent.leaf_certs()))
+                .await;
         });
     }
 
     /// Spawns the task that publishes this node's network coordinate, unless coordinates are
     /// disabled.
-    fn tell_coordinate(&self) {
-        if !self.first_config().coordinates {
+    fn publish_coordinate(&self) {
+        if !self.startup_config().coordinates {
             return;
         }
         let agent = self.clone();
         self.spawn(async move {
-            let telling = coordinate::keep(agent.local().node(), agent.cluster());
-            agent.stopping().run_until_cancelled(telling).await;
+            let publish = coordinate::run(agent.local().node(), agent.cluster());
+            agent.stopping().run_until_cancelled(publish).await;
         });
     }
 
@@ -350,13 +355,13 @@ impl Agent {
     }
 
     /// Returns the leaf certificate cache.
-    pub fn leaves(&self) -> &Leaves {
-        &self.shared.leaves
+    pub fn leaf_certs(&self) -> &LeafCertCache {
+        &self.shared.leaf_certs
     }
 
     /// Returns the agent tokens, including the default token.
-    pub fn own_tokens(&self) -> &OwnTokens {
-        &self.shared.own_tokens
+    pub fn agent_tokens(&self) -> &AgentTokens {
+        &self.shared.agent_tokens
     }
 
     /// Returns the listeners' TLS configuration.
@@ -365,8 +370,8 @@ impl Agent {
     }
 
     /// Returns the startup configuration, which is authoritative for non-reloadable settings.
-    pub fn first_config(&self) -> &AgentConfig {
-        &self.shared.first_config
+    pub fn startup_config(&self) -> &AgentConfig {
+        &self.shared.startup_config
     }
 
     /// Returns the configuration as of the last reload.
@@ -375,7 +380,7 @@ impl Agent {
     }
 
     /// Subscribes to configuration reloads.
-    pub fn configs(&self) -> watch::Receiver<Arc<AgentConfig>> {
+    pub fn subscribe_config(&self) -> watch::Receiver<Arc<AgentConfig>> {
         self.shared.config.subscribe()
     }
 
@@ -390,7 +395,7 @@ impl Agent {
     /// Fails if the new configuration is invalid; the old one stays in effect.
     pub async fn reload(&self) -> Result<(), LoadError> {
         // Serialize reloads, or older files could overwrite newer ones.
-        let _turn = self.shared.reloading.lock().await;
+        let _guard = self.shared.reloading.lock().await;
         let args = self.shared.args.clone();
         // Reading files blocks.
         let loaded = tokio::task::spawn_blocking(move || {
@@ -400,7 +405,7 @@ impl Agent {
         });
         let (mut next, warnings, tls) = loaded.await.map_err(|_| LoadError::Stopping)??;
         let certificate = self.server().certificate();
-        let configs =
+        let tls_configs =
             tls.configs(certificate).map_err(|error| LoadError::Tls(error.to_string()))?;
         // Changing the partition requires a restart: services are registered in the old one, and
         // reads must match.
@@ -419,10 +424,10 @@ impl Agent {
             .reload(dns_settings(&next))
             .map_err(|error| LoadError::Dns(error.to_string()))?;
         // Certificates are replaced even if no setting has changed: their files may have.
-        self.shared.tls.replace(configs);
+        self.shared.tls.replace(tls_configs);
         self.shared.certificates.replace(tls.certificates);
         self.shared.certificates.warn();
-        self.shared.own_tokens.reload(&next.own_tokens);
+        self.shared.agent_tokens.reload(&next.agent_tokens);
         self.shared.rate_limiter.reload(next.limits.requests);
         self.shared.config.send_replace(Arc::new(next));
         let local = self.local().clone();
@@ -464,8 +469,8 @@ impl Agent {
     }
 
     /// Returns the earliest expiry of the operator-supplied certificates, if there are any.
-    pub(crate) fn first_end_of_certificates(&self) -> Option<Timestamp> {
-        self.shared.certificates.first_end()
+    pub(crate) fn earliest_certificate_expiry(&self) -> Option<Timestamp> {
+        self.shared.certificates.earliest_expiry()
     }
 
     pub fn uptime(&self) -> Duration {
@@ -473,7 +478,7 @@ impl Agent {
     }
 
     /// Sets the process's log feed. Only the first call has an effect.
-    pub fn publishes_log_to(&self, feed: LogFeed) {
+    pub fn set_log_feed(&self, feed: LogFeed) {
         // Fails only if already set. A process has a single log, so that is harmless.
         let _ = self.shared.log.set(feed);
     }
@@ -489,7 +494,7 @@ impl Agent {
     }
 
     /// Resolves once [`Self::leave`] has been called.
-    pub async fn left(&self) {
+    pub async fn leave_requested(&self) {
         self.shared.leaving.cancelled().await;
     }
 
@@ -543,7 +548,7 @@ fn server_options(config: &AgentConfig, node_id: &str, metrics: Arc<Metrics>) ->
         autopilot: config.autopilot.clone(),
         peering: config.peering,
         connect: config.connect.enabled,
-        hold: config.performance.rpc_hold_timeout,
+        rpc_hold_timeout: config.performance.rpc_hold_timeout,
         version: COMPATIBLE_VERSION,
         metrics,
     }

@@ -10,7 +10,7 @@ use std::{
     sync::Arc,
 };
 
-use config::{OwnToken, OwnTokens as Configured};
+use config::{AgentTokenConfig as Configured, AgentTokenKind};
 use model::{Caller, Secret};
 use parking_lot::{RwLock, RwLockReadGuard};
 
@@ -20,7 +20,7 @@ const FILE: &str = "acl-tokens.json";
 
 /// The agent's tokens. Clones share them.
 #[derive(Clone, Debug)]
-pub struct OwnTokens {
+pub struct AgentTokens {
     shared: Arc<Shared>,
 }
 
@@ -33,30 +33,30 @@ struct Shared {
 
 #[derive(Debug, Default)]
 struct Tokens {
-    configured: BTreeMap<OwnToken, Secret<String>>,
+    configured: BTreeMap<AgentTokenKind, Secret<String>>,
     /// Tokens set through the API. An empty one masks the configured token.
-    set: BTreeMap<OwnToken, Secret<String>>,
+    overrides: BTreeMap<AgentTokenKind, Secret<String>>,
 }
 
 impl Tokens {
-    fn get(&self, token: OwnToken) -> Option<&Secret<String>> {
-        let found = self.set.get(&token).or_else(|| self.configured.get(&token));
+    fn get(&self, token: AgentTokenKind) -> Option<&Secret<String>> {
+        let found = self.overrides.get(&token).or_else(|| self.configured.get(&token));
         found.filter(|secret| !secret.expose().is_empty())
     }
 }
 
-impl OwnTokens {
+impl AgentTokens {
     /// Loads the configured and the persisted tokens.
     pub(crate) fn open(
         configured: &Configured,
         data_dir: Option<&Path>,
     ) -> Result<Self, StartError> {
-        let file = data_dir.filter(|_| configured.are_kept).map(|directory| directory.join(FILE));
-        let kept = match &file {
+        let file = data_dir.filter(|_| configured.persist).map(|directory| directory.join(FILE));
+        let persisted = match &file {
             Some(path) => file::load(path)?,
             None => BTreeMap::new(),
         };
-        let tokens = Tokens { configured: configured.secrets.clone(), set: kept };
+        let tokens = Tokens { configured: configured.secrets.clone(), overrides: persisted };
         tokens.warn();
         Ok(Self { shared: Arc::new(Shared { file, tokens: RwLock::new(tokens) }) })
     }
@@ -67,7 +67,7 @@ impl OwnTokens {
         let mut tokens = self.shared.tokens.write();
         tokens.configured.clone_from(&configured.secrets);
         if self.shared.file.is_none() {
-            tokens.set.clear();
+            tokens.overrides.clear();
         }
         tokens.warn();
     }
@@ -76,14 +76,14 @@ impl OwnTokens {
     ///
     /// # Errors
     /// Fails, without changing anything, if the token cannot be persisted.
-    pub fn set(&self, token: OwnToken, secret: Secret<String>) -> Result<(), StartError> {
+    pub fn set(&self, token: AgentTokenKind, secret: Secret<String>) -> Result<(), StartError> {
         let mut tokens = self.shared.tokens.write();
-        let mut set = tokens.set.clone();
+        let mut set = tokens.overrides.clone();
         set.insert(token, secret);
         if let Some(path) = &self.shared.file {
             small_file::replace_secret(path, &file::encode(&set))?;
         }
-        tokens.set = set;
+        tokens.overrides = set;
         Ok(())
     }
 
@@ -92,15 +92,15 @@ impl OwnTokens {
     }
 
     /// Returns the caller for a request's token, falling back to the default token.
-    pub fn caller(&self, sent: Option<Secret<String>>) -> Caller {
+    pub fn caller(&self, request_token: Option<Secret<String>>) -> Caller {
         let tokens = self.tokens();
         let is_recovery = |secret: &Secret<String>| {
-            tokens.get(OwnToken::AgentRecovery).is_some_and(|own| own.matches(secret))
+            tokens.get(AgentTokenKind::AgentRecovery).is_some_and(|token| token.matches(secret))
         };
-        match sent {
+        match request_token {
             Some(secret) if is_recovery(&secret) => Caller::Recovery,
             Some(secret) => Caller::Client(Some(secret)),
-            None => Caller::Client(tokens.get(OwnToken::Default).cloned()),
+            None => Caller::Client(tokens.get(AgentTokenKind::Default).cloned()),
         }
     }
 
@@ -108,21 +108,22 @@ impl OwnTokens {
     /// agent token's permissions.
     pub(crate) fn agent_caller(&self) -> Caller {
         let tokens = self.tokens();
-        let own = tokens.get(OwnToken::Agent).or_else(|| tokens.get(OwnToken::Default));
-        Caller::Client(own.cloned())
+        let token =
+            tokens.get(AgentTokenKind::Agent).or_else(|| tokens.get(AgentTokenKind::Default));
+        Caller::Client(token.cloned())
     }
 
     /// Returns the caller for DNS queries.
     pub fn dns_caller(&self) -> Caller {
         let tokens = self.tokens();
-        let own = tokens.get(OwnToken::Dns).or_else(|| tokens.get(OwnToken::Default));
-        Caller::Client(own.cloned())
+        let token = tokens.get(AgentTokenKind::Dns).or_else(|| tokens.get(AgentTokenKind::Default));
+        Caller::Client(token.cloned())
     }
 }
 
 impl Tokens {
     fn warn(&self) {
-        for token in self.set.keys().filter(|token| self.configured.contains_key(token)) {
+        for token in self.overrides.keys().filter(|token| self.configured.contains_key(token)) {
             let name = token.as_str();
             tracing::warn!(
                 "\"{name}\" token present in both the configuration and persisted token store, using the persisted token"
@@ -135,10 +136,10 @@ impl Tokens {
 mod tests {
     use super::*;
 
-    fn configured(are_kept: bool, tokens: &[(OwnToken, &str)]) -> Configured {
+    fn configured(persist: bool, tokens: &[(AgentTokenKind, &str)]) -> Configured {
         let secret = |text: &str| Secret::new(text.to_owned());
         let secrets = tokens.iter().map(|(token, text)| (*token, secret(text))).collect();
-        Configured { secrets, are_kept }
+        Configured { secrets, persist }
     }
 
     fn secret(caller: &Caller) -> Option<&str> {
@@ -151,28 +152,28 @@ mod tests {
     /// acl/A-30, acl/A-31, acl/A-49
     #[test]
     fn falls_back_to_default_token() {
-        let tokens = [(OwnToken::Default, "d"), (OwnToken::AgentRecovery, "r")];
-        let own = OwnTokens::open(&configured(false, &tokens), None).unwrap();
-        assert_eq!(secret(&own.caller(None)), Some("d"));
-        assert_eq!(secret(&own.caller(Some(Secret::new("x".to_owned())))), Some("x"));
-        assert_eq!(own.caller(Some(Secret::new("r".to_owned()))), Caller::Recovery);
-        assert_eq!(secret(&own.dns_caller()), Some("d"));
-        own.set(OwnToken::Dns, Secret::new("n".to_owned())).unwrap();
-        assert_eq!(secret(&own.dns_caller()), Some("n"));
-        own.set(OwnToken::Default, Secret::default()).unwrap();
-        assert_eq!(secret(&own.caller(None)), None);
-        own.reload(&configured(false, &tokens));
-        assert_eq!(secret(&own.caller(None)), Some("d"));
+        let tokens = [(AgentTokenKind::Default, "d"), (AgentTokenKind::AgentRecovery, "r")];
+        let token = AgentTokens::open(&configured(false, &tokens), None).unwrap();
+        assert_eq!(secret(&token.caller(None)), Some("d"));
+        assert_eq!(secret(&token.caller(Some(Secret::new("x".to_owned())))), Some("x"));
+        assert_eq!(token.caller(Some(Secret::new("r".to_owned()))), Caller::Recovery);
+        assert_eq!(secret(&token.dns_caller()), Some("d"));
+        token.set(AgentTokenKind::Dns, Secret::new("n".to_owned())).unwrap();
+        assert_eq!(secret(&token.dns_caller()), Some("n"));
+        token.set(AgentTokenKind::Default, Secret::default()).unwrap();
+        assert_eq!(secret(&token.caller(None)), None);
+        token.reload(&configured(false, &tokens));
+        assert_eq!(secret(&token.caller(None)), Some("d"));
     }
 
     #[test]
     fn persists_api_tokens_when_enabled() {
         let directory = tempfile::tempdir().unwrap();
-        let open = |are_kept| {
-            let configured = configured(are_kept, &[(OwnToken::Default, "d")]);
-            OwnTokens::open(&configured, Some(directory.path())).unwrap()
+        let open = |persist| {
+            let configured = configured(persist, &[(AgentTokenKind::Default, "d")]);
+            AgentTokens::open(&configured, Some(directory.path())).unwrap()
         };
-        open(true).set(OwnToken::Default, Secret::new("set".to_owned())).unwrap();
+        open(true).set(AgentTokenKind::Default, Secret::new("set".to_owned())).unwrap();
         assert_eq!(secret(&open(true).caller(None)), Some("set"));
         assert_eq!(secret(&open(false).caller(None)), Some("d"));
         let path = directory.path().join(FILE);

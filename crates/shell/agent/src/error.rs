@@ -3,14 +3,17 @@
 use std::{io, net::IpAddr, path::PathBuf};
 
 /// Maximum number of addresses listed in an error. A container host can have hundreds.
-const MOST: usize = 8;
+const MAX_LISTED_ADDRESSES: usize = 8;
 
 /// Error starting the agent. Nothing is left running.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// A configured address is not assigned to this host.
-    #[error("{setting} {ip} is not an address of this machine; available addresses: {}", listed(has))]
-    NotHere {
+    #[error(
+        "{setting} {ip} is not an address of this machine; available addresses: {}",
+        format_addresses(has)
+    )]
+    AddressNotLocal {
         /// The setting that names the address.
         setting: &'static str,
         ip: IpAddr,
@@ -30,22 +33,16 @@ pub enum StartError {
     #[error(
         "failed to listen for DNS: {cause}; choose another port with ports.dns, or -1 for none"
     )]
-    BindDns {
-        cause: io::Error,
-    },
+    BindDns { cause: io::Error },
     /// The DNS listener cannot be started.
     #[error("failed to start DNS: {0}")]
     Dns(io::Error),
     /// gRPC is configured on a Unix socket, which is unsupported.
     #[error("gRPC cannot listen on {address}: only IP addresses are supported here")]
-    UnixGrpc {
-        address: String,
-    },
+    UnixGrpc { address: String },
     /// `data_dir` names a file.
     #[error("data_dir {path:?} is not a directory")]
-    NotDirectory {
-        path: PathBuf,
-    },
+    NotDirectory { path: PathBuf },
     /// Another agent has locked the data directory.
     #[error(
         "data directory \"{}\" is in use by another agent{process}; stop that agent or give this one another data directory",
@@ -58,7 +55,7 @@ pub enum StartError {
     },
     /// This agent is already running.
     #[error("this agent already runs{process}: it has the ports and the data directory \"{}\"", path.display())]
-    RunsAlready {
+    AlreadyRunning {
         path: PathBuf,
         /// The holder's PID in parentheses with a leading space, or empty if unknown.
         process: String,
@@ -68,17 +65,12 @@ pub enum StartError {
         "data directory: {}: {cause}; check the disk's free space and the permissions of data_dir",
         path.display()
     )]
-    Data {
-        path: PathBuf,
-        cause: io::Error,
-    },
+    Data { path: PathBuf, cause: io::Error },
     /// The file `node-id` is damaged.
     #[error(
         "{path:?} does not contain a UUID; restore it from a backup, set node_id to the old ID, or remove it and deregister the old node after the start"
     )]
-    NodeId {
-        path: PathBuf,
-    },
+    NodeId { path: PathBuf },
     /// A gossip keyring file is invalid.
     #[error("keyring {}: {cause}; restore the file, or remove it to start over from the encrypt setting", path.display())]
     Keyring {
@@ -88,11 +80,7 @@ pub enum StartError {
     },
     /// An audit log file cannot be opened.
     #[error("audit.sink {name:?}: {}: {cause}", path.display())]
-    Audit {
-        name: String,
-        path: PathBuf,
-        cause: io::Error,
-    },
+    Audit { name: String, path: PathBuf, cause: io::Error },
     /// The store cannot be opened.
     #[error(transparent)]
     Open(#[from] server::OpenError),
@@ -107,7 +95,7 @@ pub enum StartError {
     Config(#[from] config::ConfigError),
     /// A service or check from a configuration file cannot be registered.
     #[error(transparent)]
-    Registration(#[from] crate::local::FileProblem),
+    Registration(#[from] crate::local::FileRegistrationError),
     /// Persisted services and checks cannot be restored.
     #[error(transparent)]
     Local(#[from] crate::local::OpenError),
@@ -118,13 +106,14 @@ pub enum StartError {
     ClientMode,
 }
 
-fn listed(addresses: &[IpAddr]) -> String {
+fn format_addresses(addresses: &[IpAddr]) -> String {
     if addresses.is_empty() {
         return "none of that family".to_owned();
     }
-    let mut texts: Vec<String> = addresses.iter().take(MOST).map(ToString::to_string).collect();
-    if addresses.len() > MOST {
-        texts.push(format!("{} more", addresses.len() - MOST));
+    let mut texts: Vec<String> =
+        addresses.iter().take(MAX_LISTED_ADDRESSES).map(ToString::to_string).collect();
+    if addresses.len() > MAX_LISTED_ADDRESSES {
+        texts.push(format!("{} more", addresses.len() - MAX_LISTED_ADDRESSES));
     }
     texts.join(", ")
 }

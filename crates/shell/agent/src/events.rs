@@ -2,12 +2,12 @@
 
 use std::{collections::VecDeque, sync::Arc};
 
-use model::event::{REMEMBERED, UserEvent};
+use model::event::{MAX_RECENT_EVENTS, UserEvent};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
 /// Lamport time of the first user event. Time 1 is the leader's announcement.
-const FIRST: u64 = 2;
+const FIRST_LTIME: u64 = 2;
 
 /// Recent user events. Clones share the buffer.
 #[derive(Clone, Debug)]
@@ -24,7 +24,7 @@ struct Shared {
 
 impl Default for Events {
     fn default() -> Self {
-        let (recent, clock) = (Mutex::default(), watch::Sender::new(FIRST));
+        let (recent, clock) = (Mutex::default(), watch::Sender::new(FIRST_LTIME));
         Self { shared: Arc::new(Shared { recent, clock }) }
     }
 }
@@ -41,13 +41,13 @@ impl Events {
         self.shared.clock.subscribe()
     }
 
-    /// Advances the Lamport clock and buffers the event if `is_ours`.
-    pub(crate) fn take(&self, event: UserEvent, is_ours: bool) {
+    /// Advances the Lamport clock and buffers the event if `matches_agent`.
+    pub(crate) fn record(&self, event: UserEvent, matches_agent: bool) {
         let mut recent = self.shared.recent.lock();
         self.shared.clock.send_modify(|clock| {
-            if is_ours {
+            if matches_agent {
                 recent.push_back(Arc::new(UserEvent { l_time: *clock, ..event }));
-                let surplus = recent.len().saturating_sub(REMEMBERED);
+                let surplus = recent.len().saturating_sub(MAX_RECENT_EVENTS);
                 recent.drain(..surplus);
             }
             *clock += 1;
@@ -63,13 +63,13 @@ mod tests {
     fn retains_most_recent_events_in_order() {
         let events = Events::default();
         let fire = |name: String| {
-            events.take(UserEvent::new("".into(), name.into(), Vec::new()), true);
+            events.record(UserEvent::new("".into(), name.into(), Vec::new()), true);
         };
-        events.take(UserEvent::default(), false);
-        (0..REMEMBERED + 3).for_each(|number| fire(number.to_string()));
+        events.record(UserEvent::default(), false);
+        (0..MAX_RECENT_EVENTS + 3).for_each(|number| fire(number.to_string()));
         let recent = events.recent();
-        assert_eq!(recent.len(), REMEMBERED);
+        assert_eq!(recent.len(), MAX_RECENT_EVENTS);
         assert_eq!((&*recent[0].name, recent[0].l_time), ("3", 6));
-        assert_eq!(&*recent[REMEMBERED - 1].name, "258");
+        assert_eq!(&*recent[MAX_RECENT_EVENTS - 1].name, "258");
     }
 }

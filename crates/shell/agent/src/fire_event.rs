@@ -4,7 +4,7 @@ use model::{Caller, Str, UserEvent, event::REMOTE_EXEC, tenancy::ALL_NAMESPACES}
 use server::RpcError;
 use uuid::Uuid;
 
-use crate::{Act, Agent, remote_exec};
+use crate::{Agent, AgentAction, remote_exec};
 
 impl Agent {
     /// Assigns the event an ID and fires it.
@@ -15,28 +15,29 @@ impl Agent {
     pub fn fire(&self, caller: &Caller, event: UserEvent) -> Result<UserEvent, RpcError> {
         let event = UserEvent { id: Uuid::new_v4().to_string().into(), ..event };
         // Authorize first, so that unauthorized callers cannot trigger regex compilation.
-        self.permit(caller, Act::Fire(&event.name))?;
+        self.authorize(caller, AgentAction::FireEvent(&event.name))?;
         let audience =
             event.audience().map_err(|error| RpcError::InvalidRequest(error.to_string()))?;
         let services = self.local().services(ALL_NAMESPACES);
         let services = services.values().map(|service| (&*service.service, &*service.tags));
-        let is_ours = audience.includes(&self.local().node().node, services);
-        let is_ours = is_ours.map_err(|error| RpcError::InvalidRequest(error.to_string()))?;
+        let matches_agent = audience.includes(&self.local().node().node, services);
+        let matches_agent =
+            matches_agent.map_err(|error| RpcError::InvalidRequest(error.to_string()))?;
         tracing::debug!(event = &*event.name, id = &*event.id, "new event");
         if &*event.name == REMOTE_EXEC {
-            self.events().take(event.clone(), false);
-            if is_ours {
-                self.run_remotely(&event.payload, &event.id);
+            self.events().record(event.clone(), false);
+            if matches_agent {
+                self.handle_remote_exec(&event.payload, &event.id);
             }
         } else {
-            self.events().take(event.clone(), is_ours);
+            self.events().record(event.clone(), matches_agent);
         }
         Ok(event)
     }
 
     /// Handles a `consul exec` event, unless remote exec is disabled.
-    fn run_remotely(&self, payload: &[u8], id: &Str) {
-        if self.first_config().disable_remote_exec {
+    fn handle_remote_exec(&self, payload: &[u8], id: &Str) {
+        if self.startup_config().disable_remote_exec {
             tracing::info!(%id, "ignoring remote exec event, disabled.");
             return;
         }

@@ -14,7 +14,7 @@ use std::{
 use mesh::identity::{ServiceId, service_uri};
 use model::{
     Caller, Str,
-    acl::{Access::Write, Resource, Right},
+    acl::{Access::Write, Permission, Resource},
     connect::CaRoots,
     intention::Service,
 };
@@ -27,13 +27,13 @@ use tokio::{
 };
 
 pub use leaf::Leaf;
-pub(crate) use renewal::keep;
+pub(crate) use renewal::run_renewals;
 
 use crate::system::wall_clock::now;
 
 /// Cache of leaf certificates by service. Clones share it.
 #[derive(Clone, Debug)]
-pub struct Leaves {
+pub struct LeafCertCache {
     shared: Arc<Shared>,
 }
 
@@ -48,13 +48,13 @@ struct Shared {
 #[derive(Debug)]
 struct Slot {
     service: Service,
-    newest: watch::Sender<Option<Arc<Leaf>>>,
+    current: watch::Sender<Option<Arc<Leaf>>>,
     /// Held during signing, so that concurrent callers share one request.
-    asking: AsyncMutex<()>,
-    used: Mutex<Instant>,
+    signing: AsyncMutex<()>,
+    last_used: Mutex<Instant>,
 }
 
-impl Leaves {
+impl LeafCertCache {
     pub(crate) fn new(cluster: ClusterClient, datacenter: Str) -> Self {
         Self { shared: Arc::new(Shared { cluster, datacenter, slots: Mutex::default() }) }
     }
@@ -64,17 +64,17 @@ impl Leaves {
     /// # Errors
     /// [`RpcError::PermissionDenied`] without `service:write`, and the errors of [`SignLeaf`].
     pub async fn get(&self, caller: &Caller, service: &Service) -> Result<Arc<Leaf>, RpcError> {
-        self.require(caller, service)?;
+        self.authorize(caller, service)?;
         let slot = self.slot(service);
         let roots = self.roots().await?;
-        let is_good = |leaf: &Leaf| leaf.root_id == roots.active_root_id && leaf.not_after > now();
-        if let Some(leaf) = slot.newest().filter(|leaf| is_good(leaf)) {
+        let is_valid = |leaf: &Leaf| leaf.root_id == roots.active_root_id && leaf.not_after > now();
+        if let Some(leaf) = slot.current().filter(|leaf| is_valid(leaf)) {
             return Ok(leaf);
         }
-        let _turn = slot.asking.lock().await;
+        let _guard = slot.signing.lock().await;
         // Another caller may have renewed it while we waited for the lock.
-        match slot.newest() {
-            Some(leaf) if is_good(&leaf) => Ok(leaf),
+        match slot.current() {
+            Some(leaf) if is_valid(&leaf) => Ok(leaf),
             _ => self.renew(&slot, &roots).await,
         }
     }
@@ -88,18 +88,18 @@ impl Leaves {
         index: u64,
         wait: Duration,
     ) -> Result<Arc<Leaf>, RpcError> {
-        self.require(caller, service)?;
+        self.authorize(caller, service)?;
         let slot = self.slot(service);
-        let mut newest = slot.newest.subscribe();
-        let is_other = |leaf: &Option<Arc<Leaf>>| leaf.as_ref().is_none_or(|l| l.index != index);
+        let mut current = slot.current.subscribe();
+        let has_changed = |leaf: &Option<Arc<Leaf>>| leaf.as_ref().is_none_or(|l| l.index != index);
         let identity = self.shared.cluster.identify(caller)?;
         tokio::select! {
             // On timeout, the current certificate is returned.
-            _ = timeout(wait, newest.wait_for(is_other)) => {}
+            _ = timeout(wait, current.wait_for(has_changed)) => {}
             () = identity.changed() => {}
         }
-        self.require(caller, service)?;
-        let found = newest.borrow().clone();
+        self.authorize(caller, service)?;
+        let found = current.borrow().clone();
         match found {
             Some(leaf) => Ok(leaf),
             // The index dates from before an agent restart.
@@ -107,13 +107,13 @@ impl Leaves {
         }
     }
 
-    fn require(
+    fn authorize(
         &self,
         caller: &Caller,
         Service { name, tenancy }: &Service,
     ) -> Result<(), RpcError> {
-        let right = Right::to(Resource::Service, Write, tenancy, name);
-        self.shared.cluster.require(caller, &right)
+        let permission = Permission::named(Resource::Service, Write, tenancy, name);
+        self.shared.cluster.require(caller, &permission)
     }
 
     /// Generates a key and has the leader sign its CSR.
@@ -130,10 +130,10 @@ impl Leaves {
             pki::request_service(&uri).map_err(|error| RpcError::Internal(error.to_string()))?;
         let request = SignLeaf { csr_pem: key.csr_pem };
         let signed = self.shared.cluster.operate(&Caller::Agent, request).await?;
-        let earlier = slot.newest().map_or(0, |leaf| leaf.index);
-        let leaf = Leaf::new(signed, key.private_key, earlier, rand::random());
+        let previous_index = slot.current().map_or(0, |leaf| leaf.index);
+        let leaf = Leaf::new(signed, key.private_key, previous_index, rand::random());
         let leaf = Arc::new(leaf);
-        slot.newest.send_replace(Some(Arc::clone(&leaf)));
+        slot.current.send_replace(Some(Arc::clone(&leaf)));
         Ok(leaf)
     }
 
@@ -152,7 +152,7 @@ impl Leaves {
     fn slot(&self, service: &Service) -> Arc<Slot> {
         let mut slots = self.slots();
         let slot = slots.entry(service.clone()).or_insert_with(|| Arc::new(Slot::new(service)));
-        *slot.used.lock() = Instant::now();
+        *slot.last_used.lock() = Instant::now();
         Arc::clone(slot)
     }
 
@@ -165,20 +165,20 @@ impl Slot {
     fn new(service: &Service) -> Self {
         Self {
             service: service.clone(),
-            newest: watch::Sender::new(None),
-            asking: AsyncMutex::default(),
-            used: Mutex::new(Instant::now()),
+            current: watch::Sender::new(None),
+            signing: AsyncMutex::default(),
+            last_used: Mutex::new(Instant::now()),
         }
     }
 
-    fn newest(&self) -> Option<Arc<Leaf>> {
-        self.newest.borrow().clone()
+    fn current(&self) -> Option<Arc<Leaf>> {
+        self.current.borrow().clone()
     }
 
     /// Returns the time since last use, or zero while a blocking query is waiting.
-    fn idle(&self) -> Duration {
-        match self.newest.receiver_count() {
-            0 => self.used.lock().elapsed(),
+    fn idle_time(&self) -> Duration {
+        match self.current.receiver_count() {
+            0 => self.last_used.lock().elapsed(),
             _ => Duration::ZERO,
         }
     }

@@ -41,11 +41,11 @@ mod open;
 mod run;
 mod sync;
 
-pub use catalog::{Catalog, Written};
-pub use desired::{Wanted, WantedCheck};
-pub use diff::{CatalogRows, Plan, departure, diff};
+pub use catalog::{Catalog, WriteResult};
+pub use desired::{DesiredCheck, DesiredState};
+pub use diff::{CatalogRows, Plan, diff, leave_partition_commands};
 pub use error::LocalError;
-pub use files::FileProblem;
+pub use files::FileRegistrationError;
 pub use flush::FlushTimeout;
 pub use open::OpenError;
 pub use register::RegisterOptions;

@@ -13,13 +13,13 @@ use hyper::body::Incoming;
 use percent_encoding::{AsciiSet, utf8_percent_encode};
 use tokio::time::timeout;
 
-use crate::checks::{Errand, url::COMPONENT};
+use crate::checks::{OutboundRequest, url::COMPONENT};
 
 /// Timeout for the backend's response headers.
-const PATIENCE: Duration = Duration::from_secs(60);
+const BACKEND_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Hop-by-hop and credential headers, which are not forwarded.
-const OWN_HEADERS: [HeaderName; 11] = [
+const STRIPPED_HEADERS: [HeaderName; 11] = [
     header::AUTHORIZATION,
     header::CONNECTION,
     header::CONTENT_LENGTH,
@@ -35,13 +35,13 @@ const OWN_HEADERS: [HeaderName; 11] = [
 
 /// Error proxying a metrics request.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum NoMetrics {
+pub enum MetricsProxyError {
     /// No backend is configured.
     #[error("Metrics proxy is not enabled")]
-    Off,
+    Disabled,
     /// The path contains an empty, `.` or `..` segment.
     #[error("Invalid path.")]
-    Path,
+    InvalidPath,
     /// The path is not in the allowlist.
     #[error("the path {0:?} is not in ui_config.metrics_proxy.path_allowlist")]
     Forbidden(String),
@@ -52,35 +52,36 @@ pub enum NoMetrics {
 
 /// Forwards a GET for `path`, relative to the backend's base URL. `headers` come from the client's
 /// request.
-pub async fn ask<'q>(
+pub async fn forward<'q>(
     proxy: &MetricsProxy,
     path: &str,
     query: impl Iterator<Item = (&'q str, &'q str)>,
     headers: &HeaderMap,
-) -> Result<Response<Incoming>, NoMetrics> {
-    let base = proxy.base_url.as_ref().ok_or(NoMetrics::Off)?;
-    let base = Errand::address(base.expose()).map_err(NoMetrics::Failed)?;
-    let uri = address(&base, path, query, &proxy.path_allowlist)?;
-    let mut headers = passed_on(headers);
+) -> Result<Response<Incoming>, MetricsProxyError> {
+    let base = proxy.base_url.as_ref().ok_or(MetricsProxyError::Disabled)?;
+    let base = OutboundRequest::parse_url(base.expose()).map_err(MetricsProxyError::Failed)?;
+    let uri = backend_url(&base, path, query, &proxy.path_allowlist)?;
+    let mut headers = forwardable_headers(headers);
     for (name, value) in proxy.add_headers.expose() {
         let name = HeaderName::from_bytes(name.as_bytes());
         let (Ok(name), Ok(value)) = (name, HeaderValue::from_str(value)) else {
-            let text = "ui_config.metrics_proxy.add_headers contains an invalid header name or value";
-            return Err(NoMetrics::Failed(text.to_owned()));
+            let text =
+                "ui_config.metrics_proxy.add_headers contains an invalid header name or value";
+            return Err(MetricsProxyError::Failed(text.to_owned()));
         };
         headers.insert(name, value);
     }
-    let errand = Errand { method: Method::GET, uri, headers, body: Bytes::new() };
-    match timeout(PATIENCE, errand.run()).await {
-        Ok(answer) => answer.map_err(NoMetrics::Failed),
-        Err(_) => Err(NoMetrics::Failed(format!("no answer within {PATIENCE:?}"))),
+    let request = OutboundRequest { method: Method::GET, uri, headers, body: Bytes::new() };
+    match timeout(BACKEND_TIMEOUT, request.send()).await {
+        Ok(response) => response.map_err(MetricsProxyError::Failed),
+        Err(_) => Err(MetricsProxyError::Failed(format!("no answer within {BACKEND_TIMEOUT:?}"))),
     }
 }
 
 /// Returns the headers that may be forwarded.
-pub fn passed_on(headers: &HeaderMap) -> HeaderMap {
+pub fn forwardable_headers(headers: &HeaderMap) -> HeaderMap {
     let mut headers = headers.clone();
-    for name in OWN_HEADERS {
+    for name in STRIPPED_HEADERS {
         headers.remove(name);
     }
     headers
@@ -104,65 +105,74 @@ const PATH: &AsciiSet = &COMPONENT
     .remove(b'=');
 
 /// Builds a URL under `base`. Only the path and the query string come from the request.
-fn address<'q>(
+fn backend_url<'q>(
     base: &Uri,
     path: &str,
     query: impl Iterator<Item = (&'q str, &'q str)>,
     allowed: &[String],
-) -> Result<Uri, NoMetrics> {
+) -> Result<Uri, MetricsProxyError> {
     let inner = path.strip_suffix('/').unwrap_or(path);
     if !inner.is_empty() && inner.split('/').any(|part| matches!(part, "" | "." | "..")) {
-        return Err(NoMetrics::Path);
+        return Err(MetricsProxyError::InvalidPath);
     }
     let path = format!("{}/{path}", base.path().trim_end_matches('/'));
     if !allowed.is_empty() && !allowed.contains(&path) {
-        return Err(NoMetrics::Forbidden(path));
+        return Err(MetricsProxyError::Forbidden(path));
     }
-    let mut whole = utf8_percent_encode(&path, PATH).to_string();
+    let mut path_and_query = utf8_percent_encode(&path, PATH).to_string();
     for (position, (name, value)) in query.enumerate() {
-        whole.push(if position == 0 { '?' } else { '&' });
-        whole.extend(utf8_percent_encode(name, COMPONENT));
-        whole.push('=');
-        whole.extend(utf8_percent_encode(value, COMPONENT));
+        path_and_query.push(if position == 0 { '?' } else { '&' });
+        path_and_query.extend(utf8_percent_encode(name, COMPONENT));
+        path_and_query.push('=');
+        path_and_query.extend(utf8_percent_encode(value, COMPONENT));
     }
     let mut parts: Parts = base.clone().into_parts();
-    parts.path_and_query = Some(PathAndQuery::try_from(whole).map_err(|_| NoMetrics::Path)?);
-    Uri::from_parts(parts).map_err(|_| NoMetrics::Path)
+    parts.path_and_query =
+        Some(PathAndQuery::try_from(path_and_query).map_err(|_| MetricsProxyError::InvalidPath)?);
+    Uri::from_parts(parts).map_err(|_| MetricsProxyError::InvalidPath)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn to(base: &'static str, path: &str, allowed: &[&str]) -> Result<String, NoMetrics> {
+    fn resolve(
+        base: &'static str,
+        path: &str,
+        allowed: &[&str],
+    ) -> Result<String, MetricsProxyError> {
         let allowed: Vec<String> = allowed.iter().map(ToString::to_string).collect();
         let query = [("query", "up{a=\"b c\"}"), ("time", "1&2")].into_iter();
-        address(&Uri::from_static(base), path, query, &allowed).map(|uri| uri.to_string())
+        backend_url(&Uri::from_static(base), path, query, &allowed).map(|uri| uri.to_string())
     }
 
     #[test]
     fn requests_stay_under_base_url() {
         let query = "?query=up%7Ba%3D%22b%20c%22%7D&time=1%262";
-        for (base, path, found) in [
+        for (base, path, expected) in [
             ("http://prom:9090", "api/v1/query", "http://prom:9090/api/v1/query"),
             ("http://prom:9090/below/", "a b", "http://prom:9090/below/a%20b"),
             ("http://prom:9090", "@evil.example/?x", "http://prom:9090/@evil.example/%3Fx"),
             ("http://prom:9090", "", "http://prom:9090/"),
         ] {
-            assert_eq!(to(base, path, &[]), Ok(format!("{found}{query}")));
+            assert_eq!(resolve(base, path, &[]), Ok(format!("{expected}{query}")));
         }
         for path in ["../admin", "a/../../b", "a//b", "./a", ".."] {
-            assert_eq!(to("http://prom/below", path, &[]), Err(NoMetrics::Path), "{path}");
+            assert_eq!(
+                resolve("http://prom/below", path, &[]),
+                Err(MetricsProxyError::InvalidPath),
+                "{path}"
+            );
         }
     }
 
     #[test]
     fn allowlist_requires_exact_match() {
         let allowed = ["/api/v1/query"];
-        assert!(to("http://prom", "api/v1/query", &allowed).is_ok());
+        assert!(resolve("http://prom", "api/v1/query", &allowed).is_ok());
         for path in ["api/v1/query/", "api/v1", "admin"] {
-            let refused = to("http://prom", path, &allowed);
-            assert_eq!(refused, Err(NoMetrics::Forbidden(format!("/{path}"))));
+            let refused = resolve("http://prom", path, &allowed);
+            assert_eq!(refused, Err(MetricsProxyError::Forbidden(format!("/{path}"))));
         }
     }
 
@@ -172,7 +182,7 @@ mod tests {
         for name in ["authorization", "x-consul-token", "cookie", "accept", "connection"] {
             headers.insert(name, HeaderValue::from_static("x"));
         }
-        let left = passed_on(&headers);
-        assert_eq!(left.keys().map(HeaderName::as_str).collect::<Vec<_>>(), ["accept"]);
+        let forwarded = forwardable_headers(&headers);
+        assert_eq!(forwarded.keys().map(HeaderName::as_str).collect::<Vec<_>>(), ["accept"]);
     }
 }

@@ -5,9 +5,9 @@ use model::{
     Caller, HealthCheck, Str, Tenancy,
     acl::{
         Access::{self, Read, Write},
-        Required, Resource, Right,
+        Permission, Required, Resource,
     },
-    agent::{CheckDefinition, RowId, ServiceDefinition, default_sidecar_checks},
+    agent::{CheckDefinition, ScopedId, ServiceDefinition, default_sidecar_checks},
     catalog::{CONSUL, ReservedCheckId},
 };
 use server::RpcError;
@@ -16,37 +16,37 @@ use crate::{Agent, local::has_server_id};
 
 /// An agent-local action that requires a permission.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Act<'a> {
+pub enum AgentAction<'a> {
     /// Read the agent's configuration, metrics or log.
-    Observe,
+    ReadAgent,
     /// Reload, join, leave or set agent tokens.
-    Steer,
+    WriteAgent,
     /// Read host information or the cluster's servers.
-    ObserveMachine,
+    ReadOperator,
     /// Force a member to leave.
-    Expel,
+    ForceLeave,
     /// Change node maintenance or node-level checks.
-    ChangeNode,
+    WriteNode,
     /// Read a service, by namespace and name.
-    SeeService(&'a str, &'a str),
+    ReadService(&'a str, &'a str),
     /// Change a service, its checks and its certificate, by its namespace and name.
-    ChangeService(&'a str, &'a str),
+    WriteService(&'a str, &'a str),
     /// Fire an event of this name.
-    Fire(&'a str),
+    FireEvent(&'a str),
     /// List the gossip keys.
-    SeeKeys,
+    ReadKeyring,
     /// Modify the gossip keys.
-    ChangeKeys,
+    WriteKeyring,
 }
 
 impl Agent {
-    /// Checks that the caller may perform `act`.
+    /// Checks that the caller may perform `action`.
     ///
     /// # Errors
     /// Returns [`RpcError::PermissionDenied`], naming the missing permission.
-    pub fn permit(&self, caller: &Caller, act: Act<'_>) -> Result<(), RpcError> {
+    pub fn authorize(&self, caller: &Caller, action: AgentAction<'_>) -> Result<(), RpcError> {
         let node = self.local().node();
-        self.cluster().require(caller, &act.requires(&node.partition, &node.node))
+        self.cluster().require(caller, &action.requires(&node.partition, &node.node))
     }
 
     /// Returns the ACL checks for changes to this node's services and health checks.
@@ -66,80 +66,86 @@ impl RegistrationAcl<'_> {
     /// Authorizes a service registration. Requires write access to its name, to any service it
     /// replaces, to a proxy's destination, and to any checks it replaces. A sidecar with its own
     /// token is authorized with that token.
-    pub fn permit_service(
+    pub fn authorize_service(
         &self,
         caller: &Caller,
         definition: &ServiceDefinition,
     ) -> Result<(), RpcError> {
-        self.permit_instance(caller, definition)?;
+        self.authorize_instance(caller, definition)?;
         let Some(mut sidecar) = definition.sidecar() else { return Ok(()) };
         if sidecar.checks.is_empty() {
             sidecar.checks = default_sidecar_checks(&sidecar.instance());
         }
         let has_token = !sidecar.token.expose().is_empty();
-        let token = has_token.then(|| self.agent.own_tokens().caller(Some(sidecar.token.clone())));
-        self.permit_instance(token.as_ref().unwrap_or(caller), &sidecar)
+        let token =
+            has_token.then(|| self.agent.agent_tokens().caller(Some(sidecar.token.clone())));
+        self.authorize_instance(token.as_ref().unwrap_or(caller), &sidecar)
     }
 
-    fn permit_instance(
+    fn authorize_instance(
         &self,
         caller: &Caller,
         definition: &ServiceDefinition,
     ) -> Result<(), RpcError> {
         let (local, row) = (self.agent.local(), definition.instance());
-        let known = local.services_alike(&RowId::of_service(&row));
-        let known = known.iter().map(|known| &known.service);
-        let behind = &row.proxy.destination_service_name;
-        for name in [&row.service].into_iter().chain(known).chain([behind]) {
+        let existing = local.services_ignoring_case(&ScopedId::from_service(&row));
+        let existing = existing.iter().map(|existing| &existing.service);
+        let destination = &row.proxy.destination_service_name;
+        for name in [&row.service].into_iter().chain(existing).chain([destination]) {
             if !name.is_empty() {
-                self.agent.permit(caller, Act::ChangeService(&row.namespace, name))?;
+                self.agent.authorize(caller, AgentAction::WriteService(&row.namespace, name))?;
             }
         }
         // The `consul` instance exists only in the catalog, not in the local registry.
         if has_server_id(&row, &local.node().partition) {
-            self.agent.permit(caller, Act::ChangeService(&row.namespace, CONSUL))?;
+            self.agent.authorize(caller, AgentAction::WriteService(&row.namespace, CONSUL))?;
         }
         let checks = definition.planned_checks(&local.node().node, &row);
-        let mut ids = checks.iter().map(|check| RowId::of_check(&check.row));
-        ids.try_for_each(|id| self.permit_id(caller, &id, &row.id))
+        let mut ids = checks.iter().map(|check| ScopedId::from_check(&check.row));
+        ids.try_for_each(|id| self.authorize_check_id(caller, &id, &row.id))
     }
 
     /// Authorizes a check registration. Requires write access to its service or node, and to any
     /// check it replaces.
-    pub fn permit_new_check(
+    pub fn authorize_new_check(
         &self,
         caller: &Caller,
         definition: &CheckDefinition,
     ) -> Result<(), RpcError> {
-        self.permit_id(caller, &definition.row_id(), &definition.service_id)?;
+        self.authorize_check_id(caller, &definition.row_id(), &definition.service_id)?;
         let service = definition.service_row_id();
-        self.permit_instance_called(caller, &service.namespace, &service.id)
+        self.authorize_service_id(caller, &service.namespace, &service.id)
     }
 
     /// Authorizes the use of a check ID that is taken or reserved. `service_id` is the new check's
     /// service instance.
-    fn permit_id(&self, caller: &Caller, id: &RowId, service_id: &str) -> Result<(), RpcError> {
+    fn authorize_check_id(
+        &self,
+        caller: &Caller,
+        id: &ScopedId,
+        service_id: &str,
+    ) -> Result<(), RpcError> {
         if ReservedCheckId::is_foreign(&id.id, service_id) {
-            self.agent.permit(caller, Act::ChangeNode)?;
+            self.agent.authorize(caller, AgentAction::WriteNode)?;
         }
-        let known = self.agent.local().checks_alike(id);
-        known.iter().try_for_each(|check| self.permit_check(caller, check))
+        let existing = self.agent.local().checks_ignoring_case(id);
+        existing.iter().try_for_each(|check| self.authorize_check(caller, check))
     }
 
     /// Authorizes a change to a check. Requires write access to its service, or to the node if it
     /// has none.
-    pub fn permit_check(&self, caller: &Caller, check: &HealthCheck) -> Result<(), RpcError> {
-        self.agent.permit(
+    pub fn authorize_check(&self, caller: &Caller, check: &HealthCheck) -> Result<(), RpcError> {
+        self.agent.authorize(
             caller,
             match &*check.service_id {
-                "" => Act::ChangeNode,
-                _ => Act::ChangeService(&check.namespace, &check.service_name),
+                "" => AgentAction::WriteNode,
+                _ => AgentAction::WriteService(&check.namespace, &check.service_name),
             },
         )
     }
 
     /// Authorizes a change to a service instance, or to the node if `service_id` is empty.
-    pub fn permit_instance_called(
+    pub fn authorize_service_id(
         &self,
         caller: &Caller,
         namespace: &str,
@@ -147,37 +153,41 @@ impl RegistrationAcl<'_> {
     ) -> Result<(), RpcError> {
         match self.agent.local().service(namespace, service_id) {
             Some(service) => {
-                self.agent.permit(caller, Act::ChangeService(namespace, &service.service))
+                self.agent.authorize(caller, AgentAction::WriteService(namespace, &service.service))
             }
-            None if service_id.is_empty() => self.agent.permit(caller, Act::ChangeNode),
+            None if service_id.is_empty() => self.agent.authorize(caller, AgentAction::WriteNode),
             // The caller reports the unknown service.
             None => Ok(()),
         }
     }
 }
 
-impl Act<'_> {
+impl AgentAction<'_> {
     fn requires(self, partition: &Str, node: &Str) -> Required {
-        let place = Tenancy::of_partition(partition);
-        let own = |resource, access| Right::to(resource, access, &place, node);
+        let partition_tenancy = Tenancy::of_partition(partition);
+        let on_node =
+            |resource, access| Permission::named(resource, access, &partition_tenancy, node);
         let service = |access: Access, namespace: &str, name: &str| {
             let tenancy = Tenancy { partition: partition.clone(), namespace: namespace.into() };
-            Right::to(Resource::Service, access, &tenancy, &name.into())
+            Permission::named(Resource::Service, access, &tenancy, &name.into())
         };
         match self {
-            Self::Observe => own(Resource::Agent, Read),
-            Self::Steer => own(Resource::Agent, Write),
-            Self::ObserveMachine => Right::to_all(Resource::Operator, Read, &place),
-            Self::Expel => Right::to_all(Resource::Operator, Write, &place),
-            Self::ChangeNode => own(Resource::Node, Write),
-            Self::SeeService(namespace, name) => service(Read, namespace, name),
-            Self::ChangeService(namespace, name) => service(Write, namespace, name),
+            Self::ReadAgent => on_node(Resource::Agent, Read),
+            Self::WriteAgent => on_node(Resource::Agent, Write),
+            Self::ReadOperator => Permission::unnamed(Resource::Operator, Read, &partition_tenancy),
+            Self::ForceLeave => Permission::unnamed(Resource::Operator, Write, &partition_tenancy),
+            Self::WriteNode => on_node(Resource::Node, Write),
+            Self::ReadService(namespace, name) => service(Read, namespace, name),
+            Self::WriteService(namespace, name) => service(Write, namespace, name),
             // Consul's error does not name the permission here.
-            Self::Fire(name) => {
-                Right::to(Resource::Event, Write, &Tenancy::default(), &name.into()).quietly()
+            Self::FireEvent(name) => {
+                Permission::named(Resource::Event, Write, &Tenancy::default(), &name.into())
+                    .concealed()
             }
-            Self::SeeKeys => Right::to_all(Resource::Keyring, Read, &Tenancy::default()),
-            Self::ChangeKeys => Right::to_all(Resource::Keyring, Write, &Tenancy::default()),
+            Self::ReadKeyring => Permission::unnamed(Resource::Keyring, Read, &Tenancy::default()),
+            Self::WriteKeyring => {
+                Permission::unnamed(Resource::Keyring, Write, &Tenancy::default())
+            }
         }
     }
 }

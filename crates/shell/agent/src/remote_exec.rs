@@ -13,13 +13,13 @@ use server::RpcError;
 use state::{Command, query};
 
 use crate::{Agent, checks::Program};
-use job::{Asked, Job, Work};
-use output::Pieces;
+use job::{ExecEvent, Job, PreparedJob};
+use output::OutputChunks;
 
 /// Minimum interval between heartbeats of a silent program.
-const SHORTEST_WAIT: Duration = Duration::from_millis(100);
+const MIN_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
 /// Exit code reported when the program cannot be started.
-const FAILED: i32 = 255;
+const START_FAILURE_CODE: i32 = 255;
 
 /// Failure to run a job or to report its result.
 #[derive(Debug, thiserror::Error)]
@@ -32,68 +32,65 @@ pub(crate) enum ExecError {
     NoJob(String),
     /// The key cannot be written, for instance because the agent's token may not.
     #[error("cannot write {key:?}: {cause}")]
-    Write {
-        key: String,
-        cause: RpcError,
-    },
+    Write { key: String, cause: RpcError },
     /// The CLI's session has ended.
     #[error("the session of the command has ended")]
-    Over,
+    SessionEnded,
 }
 
 /// Writer of this agent's results for one job.
-struct Reply<'a> {
+struct JobReporter<'a> {
     agent: &'a Agent,
     /// The agent's token; an event grants no permissions.
     caller: Caller,
     /// Key prefix, ending in the node name.
-    place: String,
+    prefix: String,
     session: Str,
 }
 
 /// Runs the job that an event refers to.
 pub(crate) async fn run(agent: &Agent, payload: &[u8]) -> Result<(), ExecError> {
-    let asked = Asked::read(payload).ok_or(ExecError::Unreadable("event"))?;
-    let caller = agent.own_tokens().agent_caller();
-    let key = asked.key("job");
+    let event = ExecEvent::read(payload).ok_or(ExecError::Unreadable("event"))?;
+    let caller = agent.agent_tokens().agent_caller();
+    let key = event.key("job");
     let query = query::KvGet { tenancy: Tenancy::default(), key: key.as_str().into() };
     let found = agent.cluster().query_stale(&caller, &query).ok().flatten();
     let entry = found.ok_or(ExecError::NoJob(key))?;
     let job = Job::read(&entry.value).ok_or(ExecError::Unreadable("job"))?;
-    let place = asked.key(&agent.local().node().node);
-    let reply = Reply { agent, caller, place, session: asked.session };
-    reply.write("ack", Bytes::new()).await?;
-    tracing::info!(session = &*reply.session, "running remote exec job");
-    let code = reply.carry_out(&job).await?;
-    reply.write("exit", code.to_string().into()).await
+    let prefix = event.key(&agent.local().node().node);
+    let reporter = JobReporter { agent, caller, prefix, session: event.session };
+    reporter.write("ack", Bytes::new()).await?;
+    tracing::info!(session = &*reporter.session, "running remote exec job");
+    let code = reporter.execute(&job).await?;
+    reporter.write("exit", code.to_string().into()).await
 }
 
-impl Reply<'_> {
+impl JobReporter<'_> {
     /// Runs the job, writes its output and returns its exit code.
-    async fn carry_out(&self, job: &Job) -> Result<i32, ExecError> {
-        let started = job.work().and_then(|work| Ok((Program::start(&work.args)?, work)));
+    async fn execute(&self, job: &Job) -> Result<i32, ExecError> {
+        let started = job.prepare().and_then(|work| Ok((Program::start(&work.args)?, work)));
         let (program, work) = match started {
             Ok(started) => started,
             Err(cause) => {
                 self.write("out/00000", format!("{cause}\n").into()).await?;
-                return Ok(FAILED);
+                return Ok(START_FAILURE_CODE);
             }
         };
-        let _script: Work = work;
+        let _script: PreparedJob = work;
         let Program { mut child, output, mut group } = program;
-        let mut pieces = Pieces::new(output, job.wait.max(SHORTEST_WAIT));
+        let mut chunks = OutputChunks::new(output, job.wait.max(MIN_HEARTBEAT_INTERVAL));
         let mut number = 0_u32;
-        while let Some(piece) = pieces.next().await {
-            self.write(&format!("out/{number:05x}"), piece).await?;
+        while let Some(chunk) = chunks.next().await {
+            self.write(&format!("out/{number:05x}"), chunk).await?;
             number += 1;
         }
         let status = child.wait().await;
-        group.has_ended();
+        group.disarm();
         Ok(status.ok().and_then(|status| status.code()).unwrap_or(-1))
     }
 
     async fn write(&self, name: &str, value: Bytes) -> Result<(), ExecError> {
-        let key = format!("{}/{name}", self.place);
+        let key = format!("{}/{name}", self.prefix);
         let Tenancy { partition, namespace } = Tenancy::default();
         let entry = KvEntry {
             lock_index: 0,
@@ -110,7 +107,7 @@ impl Reply<'_> {
             self.agent.cluster().command(&self.caller, Command::KvAcquire { entry }).await;
         match written {
             Ok(accepted) if accepted.is_done() => Ok(()),
-            Ok(_) => Err(ExecError::Over),
+            Ok(_) => Err(ExecError::SessionEnded),
             Err(cause) => Err(ExecError::Write { key, cause }),
         }
     }
@@ -118,9 +115,9 @@ impl Reply<'_> {
 
 /// A file that is deleted on drop.
 #[derive(Debug)]
-struct ShortLived(PathBuf);
+struct TempFile(PathBuf);
 
-impl Drop for ShortLived {
+impl Drop for TempFile {
     fn drop(&mut self) {
         // The file may already have been removed.
         let _ = std::fs::remove_file(&self.0);

@@ -27,24 +27,24 @@ pub struct MetricNames {
 impl MetricNames {
     /// Creates the naming rules for `config` on `host`.
     pub fn new(config: &TelemetryConfig, host: String) -> Self {
-        let host = if config.without_hostname { String::new() } else { host };
+        let host = if config.disable_hostname { String::new() } else { host };
         Self { prefix: config.prefix.clone(), host, filter: config.filter.clone() }
     }
 
     /// Returns the full name of a counter or sample, or `None` if it is filtered out.
-    pub fn of(&self, name: &str) -> Option<String> {
+    pub fn full_name(&self, name: &str) -> Option<String> {
         self.allowed([&self.prefix, name])
     }
 
     /// Returns the full name of a gauge, or `None` if it is filtered out.
-    pub fn of_gauge(&self, name: &str) -> Option<String> {
+    pub fn gauge_name(&self, name: &str) -> Option<String> {
         self.allowed([&self.prefix, &self.host, name])
     }
 
     /// Returns the gauges that pass the filter, with full names.
-    fn named(&self, gauges: Vec<Gauge>) -> Vec<Gauge> {
-        let named = |gauge: Gauge| Some(Gauge { name: self.of_gauge(&gauge.name)?, ..gauge });
-        gauges.into_iter().filter_map(named).collect()
+    fn qualify(&self, gauges: Vec<Gauge>) -> Vec<Gauge> {
+        let qualify = |gauge: Gauge| Some(Gauge { name: self.gauge_name(&gauge.name)?, ..gauge });
+        gauges.into_iter().filter_map(qualify).collect()
     }
 
     fn allowed<const N: usize>(&self, parts: [&str; N]) -> Option<String> {
@@ -57,23 +57,23 @@ impl MetricNames {
 impl Agent {
     /// Returns this agent's current metric naming rules.
     pub fn metric_names(&self) -> MetricNames {
-        let (first, now) = (&self.first_config().telemetry, &self.config().telemetry);
+        let (first, now) = (&self.startup_config().telemetry, &self.config().telemetry);
         // Only the filter is reloadable.
         MetricNames { filter: now.filter.clone(), ..MetricNames::new(first, host_name()) }
     }
 
     /// Returns the gauges for `/v1/agent/metrics`, including aliases from earlier releases.
     pub async fn gauges(&self) -> Vec<Gauge> {
-        let (names, gauges) = (self.metric_names(), self.unnamed_gauges().await);
-        let mut all = aliases::of(&gauges, &names, &host_name());
-        all.extend(names.named(gauges));
+        let (names, gauges) = (self.metric_names(), self.raw_gauges().await);
+        let mut all = aliases::legacy_gauges(&gauges, &names, &host_name());
+        all.extend(names.qualify(gauges));
         all.sort_by(|a, b| a.name.cmp(&b.name));
         all
     }
 
     /// Collects the gauges, without prefix or host name.
-    async fn unnamed_gauges(&self) -> Vec<Gauge> {
-        let mut gauges = gauges::of_agent(self);
+    async fn raw_gauges(&self) -> Vec<Gauge> {
+        let mut gauges = gauges::agent_gauges(self);
         gauges.extend(peerings::peerings(self.cluster()).await);
         gauges
     }
@@ -92,10 +92,10 @@ mod tests {
         let args = config::parse_args(&["-dev", "-node", "n"]).unwrap();
         let mut config = crate::load(&args).unwrap().0.telemetry;
         let names = MetricNames::new(&config, "box".to_owned());
-        assert_eq!(names.of("raft.apply").as_deref(), Some("consul.raft.apply"));
-        assert_eq!(names.of_gauge("raft.peers").as_deref(), Some("consul.box.raft.peers"));
-        config.without_hostname = true;
+        assert_eq!(names.full_name("raft.apply").as_deref(), Some("consul.raft.apply"));
+        assert_eq!(names.gauge_name("raft.peers").as_deref(), Some("consul.box.raft.peers"));
+        config.disable_hostname = true;
         let names = MetricNames::new(&config, "box".to_owned());
-        assert_eq!(names.of_gauge("raft.peers").as_deref(), Some("consul.raft.peers"));
+        assert_eq!(names.gauge_name("raft.peers").as_deref(), Some("consul.raft.peers"));
     }
 }

@@ -23,7 +23,7 @@ mod write_first;
 
 pub(crate) use encode::query as encode_query;
 pub(crate) use error::{ApiErrorKind, ClientError};
-pub(crate) use options::{ClientOptions, pick, tenancy};
+pub(crate) use options::{ClientOptions, flag_or_env, tenancy};
 pub(crate) use request::Request;
 pub(crate) use response::Response;
 pub(crate) use upload::Upload;
@@ -40,7 +40,7 @@ pub(crate) struct Client {
     /// Set only for HTTPS.
     tls: Option<Arc<ClientConfig>>,
     /// The previous request's connection, if it can be reused.
-    idle: RefCell<Option<SendRequest<upload::Outgoing>>>,
+    idle: RefCell<Option<SendRequest<upload::RequestBody>>>,
 }
 
 impl Client {

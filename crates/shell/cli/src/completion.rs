@@ -10,50 +10,51 @@ use model::config_entry::KINDS;
 use crate::environment::Environment;
 use crate::goflag::FlagDoc;
 use crate::registry;
-use crate::verb::Kind;
+use crate::subcommand::EntryKind;
 
 /// Variables set by the shell: the command line, and the cursor's byte offset in it.
-const LINE: &str = "COMP_LINE";
-const POINT: &str = "COMP_POINT";
+const COMP_LINE: &str = "COMP_LINE";
+const COMP_POINT: &str = "COMP_POINT";
 
-const GLOBAL: &[&str] = &["autocomplete-install", "autocomplete-uninstall", "help", "version"];
+const GLOBAL_FLAGS: &[&str] =
+    &["autocomplete-install", "autocomplete-uninstall", "help", "version"];
 
 /// Returns the completion candidates if the process was invoked by a shell for completion.
-pub(crate) fn asked(environment: &Environment) -> Option<Vec<String>> {
-    let line = environment.variable(LINE)?;
-    let point = environment.variable(POINT).and_then(|point| point.parse().ok());
-    let typed = point.and_then(|point: usize| line.get(..point)).unwrap_or(line);
-    Some(candidates(typed))
+pub(crate) fn complete_from_env(environment: &Environment) -> Option<Vec<String>> {
+    let line = environment.variable(COMP_LINE)?;
+    let point = environment.variable(COMP_POINT).and_then(|point| point.parse().ok());
+    let input = point.and_then(|point: usize| line.get(..point)).unwrap_or(line);
+    Some(candidates(input))
 }
 
 /// Returns the candidates for a partial command line that starts with the program name. Returns
 /// none for free-form arguments, so that the shell falls back to file names.
-fn candidates(typed: &str) -> Vec<String> {
-    let mut words: Vec<String> = typed.split_whitespace().skip(1).map(str::to_owned).collect();
-    let current = match typed.ends_with(char::is_whitespace) {
+fn candidates(input: &str) -> Vec<String> {
+    let mut words: Vec<String> = input.split_whitespace().skip(1).map(str::to_owned).collect();
+    let current = match input.ends_with(char::is_whitespace) {
         false => words.pop().unwrap_or_default(),
         true => String::new(),
     };
     let names = |names: Vec<&str>| -> Vec<String> {
         names.into_iter().filter(|name| name.starts_with(&current)).map(str::to_owned).collect()
     };
-    let Some(entry) = registry::longest(&words) else {
+    let Some(entry) = registry::longest_match(&words) else {
         return match words.is_empty() {
-            true if current.starts_with('-') => flags(&current, GLOBAL.iter().copied()),
+            true if current.starts_with('-') => flags(&current, GLOBAL_FLAGS.iter().copied()),
             true => names(registry::top_level().map(|entry| entry.page.path).collect()),
             false => Vec::new(),
         };
     };
     let path = entry.page.path;
-    if matches!(entry.kind, Kind::Group) {
+    if matches!(entry.kind, EntryKind::Group) {
         let is_next = words.len() == path.split(' ').count();
         let last = |path: &'static str| path.rsplit(' ').next().unwrap_or_default();
         let children = registry::children(path).map(|entry| last(entry.page.path));
         return if is_next { names(children.collect()) } else { Vec::new() };
     }
     let docs = entry.flags();
-    if let Some(flag) = words.last().and_then(|word| waiting(word, &docs)) {
-        return names(values(flag));
+    if let Some(flag) = words.last().and_then(|word| flag_awaiting_value(word, &docs)) {
+        return names(known_values(flag));
     }
     if current.starts_with('-') {
         return flags(&current, docs.iter().map(|flag| flag.name));
@@ -62,13 +63,13 @@ fn candidates(typed: &str) -> Vec<String> {
 }
 
 /// Returns the flag named by `word`, if it takes the next word as its value.
-fn waiting<'a>(word: &str, flags: &'a [FlagDoc]) -> Option<&'a FlagDoc> {
+fn flag_awaiting_value<'a>(word: &str, flags: &'a [FlagDoc]) -> Option<&'a FlagDoc> {
     let name = word.strip_prefix("--").or_else(|| word.strip_prefix('-'))?;
     flags.iter().find(|flag| flag.name == name && !flag.hint.is_empty())
 }
 
 /// Returns the possible values of an enumerated flag.
-fn values(flag: &FlagDoc) -> Vec<&'static str> {
+fn known_values(flag: &FlagDoc) -> Vec<&'static str> {
     match flag.name {
         "format" => vec!["json", "pretty"],
         "config-format" => vec!["hcl", "json"],
@@ -92,7 +93,7 @@ mod tests {
 
     #[test]
     fn completes_commands_flags_and_known_values() {
-        for (typed, expected) in [
+        for (input, expected) in [
             ("consul m", &["maint", "members", "monitor"][..]),
             ("/usr/bin/consul  tls c", &["ca", "cert"]),
             ("consul peering rea", &["read"]),
@@ -108,7 +109,7 @@ mod tests {
             ("consul nosuch ", &[]),
             ("consul peering nosuch x", &[]),
         ] {
-            assert_eq!(candidates(typed), expected, "{typed}");
+            assert_eq!(candidates(input), expected, "{input}");
         }
     }
 

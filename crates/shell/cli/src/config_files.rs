@@ -33,13 +33,13 @@ pub(crate) fn read(
     let (mut files, mut warnings) = (Vec::new(), Vec::new());
     for path in paths {
         if !environment.path(path).is_dir() {
-            files.push(file(environment, path, Format::of_file(path, forced)?)?);
+            files.push(read_file(environment, path, Format::for_file(path, forced)?)?);
             continue;
         }
         for name in names(environment, path)? {
             let path = format!("{}/{name}", path.trim_end_matches('/'));
-            match Format::of_directory_entry(&path, forced) {
-                Ok(format) => files.push(file(environment, &path, format)?),
+            match Format::for_directory_entry(&path, forced) {
+                Ok(format) => files.push(read_file(environment, &path, format)?),
                 Err(warning) => warnings.push(warning),
             }
         }
@@ -49,13 +49,13 @@ pub(crate) fn read(
 
 /// Returns the sorted names of the files in a directory, ignoring subdirectories.
 fn names(environment: &Environment, path: &str) -> Result<Vec<String>, FileError> {
-    let failed = |error: std::io::Error| FileError::NotOpened {
+    let open_error = |error: std::io::Error| FileError::NotOpened {
         path: path.to_owned(),
         cause: reason(&error),
     };
     let mut names = Vec::new();
-    for entry in std::fs::read_dir(environment.path(path)).map_err(failed)? {
-        let entry = entry.map_err(failed)?;
+    for entry in std::fs::read_dir(environment.path(path)).map_err(open_error)? {
+        let entry = entry.map_err(open_error)?;
         if entry.path().is_file() {
             names.push(entry.file_name().to_string_lossy().into_owned());
         }
@@ -64,11 +64,17 @@ fn names(environment: &Environment, path: &str) -> Result<Vec<String>, FileError
     Ok(names)
 }
 
-fn file(environment: &Environment, path: &str, format: Format) -> Result<ConfigFile, FileError> {
+fn read_file(
+    environment: &Environment,
+    path: &str,
+    format: Format,
+) -> Result<ConfigFile, FileError> {
     match std::fs::read(environment.path(path)) {
-        Ok(bytes) => {
-            Ok(ConfigFile { name: path.to_owned(), text: config::text_of(path, bytes)?, format })
-        }
+        Ok(bytes) => Ok(ConfigFile {
+            name: path.to_owned(),
+            text: config::decode_file(path, bytes)?,
+            format,
+        }),
         Err(error) => Err(FileError::Unreadable { path: path.to_owned(), cause: reason(&error) }),
     }
 }

@@ -26,7 +26,7 @@ impl std::fmt::Debug for Environment {
 impl Environment {
     /// Captures the current process's environment, skipping variables that are not UTF-8.
     #[must_use]
-    pub fn of_process() -> Self {
+    pub fn from_process() -> Self {
         let variables = std::env::vars_os()
             .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
             .collect();
@@ -43,11 +43,11 @@ impl Environment {
     }
 
     /// Resolves a path against this environment's working directory.
-    pub(crate) fn path(&self, typed: &str) -> PathBuf {
+    pub(crate) fn path(&self, input: &str) -> PathBuf {
         if self.directory.as_os_str().is_empty() {
-            Path::new(typed).to_path_buf()
+            Path::new(input).to_path_buf()
         } else {
-            self.directory.join(typed)
+            self.directory.join(input)
         }
     }
 }

@@ -170,7 +170,7 @@ impl<'a> FlagSet<'a> {
 
     /// Returns `true` if the flag is defined but was not given.
     #[must_use]
-    pub fn lacks(&self, name: &str) -> bool {
+    pub fn is_unset(&self, name: &str) -> bool {
         self.flags.get(name).is_some_and(|flag| !flag.is_given)
     }
 
@@ -181,17 +181,17 @@ impl<'a> FlagSet<'a> {
     /// remain set.
     pub fn parse(&mut self, argv: Vec<String>) -> Result<Vec<String>, FlagError> {
         let mut line = CommandLine::new(&argv);
-        while let Some(typed) = line.next_flag()? {
-            let Some(flag) = self.flags.get_mut(typed.name) else {
-                return Err(FlagError::undefined(typed.name, self.flags.keys().copied()));
+        while let Some(parsed) = line.next_flag()? {
+            let Some(flag) = self.flags.get_mut(parsed.name) else {
+                return Err(FlagError::undefined(parsed.name, self.flags.keys().copied()));
             };
             flag.is_given = true;
             let is_switch = flag.target.is_switch();
-            let value = line.value_of(&typed, is_switch)?;
+            let value = line.value_of(&parsed, is_switch)?;
             flag.target.set(value).map_err(|reason| {
-                let (name, value) = (typed.name.to_owned(), value.to_owned());
+                let (name, value) = (parsed.name.to_owned(), value.to_owned());
                 if is_switch {
-                    FlagError::Switch { name, value, reason }
+                    FlagError::InvalidBool { name, value, reason }
                 } else {
                     FlagError::Value { name, value, reason }
                 }

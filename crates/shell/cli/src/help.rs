@@ -7,7 +7,7 @@ use crate::goflag::{FlagDoc, Section};
 
 /// A command's help text, excluding its flags.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Page {
+pub(crate) struct HelpPage {
     /// Full command name, such as `peering establish`.
     pub(crate) path: &'static str,
     /// One-line summary for the parent's command list.
@@ -19,8 +19,8 @@ pub(crate) struct Page {
 }
 
 /// Renders the help page of a subcommand.
-pub(crate) fn verb(page: &Page, flags: &[FlagDoc]) -> String {
-    let mut text = prose(page);
+pub(crate) fn command_help(page: &HelpPage, flags: &[FlagDoc]) -> String {
+    let mut text = usage_and_description(page);
     for (section, title) in
         [(Section::Command, "Command Options"), (Section::Http, "HTTP API Options")]
     {
@@ -34,14 +34,17 @@ pub(crate) fn verb(page: &Page, flags: &[FlagDoc]) -> String {
 }
 
 /// Renders the help page of a command group, listing its subcommands.
-pub(crate) fn group<'a>(page: &Page, children: impl Iterator<Item = &'a Page>) -> String {
+pub(crate) fn group_help<'a>(
+    page: &HelpPage,
+    children: impl Iterator<Item = &'a HelpPage>,
+) -> String {
     let rows =
         children.map(|child| (child.path.rsplit(' ').next().unwrap_or_default(), child.synopsis));
-    format!("{}\nSubcommands:\n{}", prose(page), listing(rows))
+    format!("{}\nSubcommands:\n{}", usage_and_description(page), listing(rows))
 }
 
 /// Renders the top-level help page.
-pub(crate) fn top<'a>(pages: impl Iterator<Item = &'a Page>) -> String {
+pub(crate) fn top_level_help<'a>(pages: impl Iterator<Item = &'a HelpPage>) -> String {
     let rows = pages.map(|page| (page.path, page.synopsis));
     format!(
         "Usage: consul [--version] [--help] <command> [<args>]\n\nAvailable commands are:\n{}",
@@ -49,7 +52,7 @@ pub(crate) fn top<'a>(pages: impl Iterator<Item = &'a Page>) -> String {
     )
 }
 
-fn prose(page: &Page) -> String {
+fn usage_and_description(page: &HelpPage) -> String {
     let mut text = String::new();
     for usage in page.usage {
         let line = format!("Usage: consul {} {usage}", page.path);
@@ -75,10 +78,10 @@ fn listing<'a>(rows: impl Iterator<Item = (&'a str, &'a str)>) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{Page, verb};
+    use super::{HelpPage, command_help};
     use crate::goflag::{FlagSet, Section};
 
-    const PAGE: Page = Page {
+    const PAGE: HelpPage = HelpPage {
         path: "x y",
         synopsis: "Does y",
         usage: &["[options] NAME"],
@@ -94,7 +97,7 @@ mod tests {
         set.section(Section::Http);
         set.optional(&mut token, "token", "value", "A token.");
         assert_eq!(
-            verb(&PAGE, &set.docs()),
+            command_help(&PAGE, &set.docs()),
             "Usage: consul x y [options] NAME\n\n  Does y.\n\n      $ consul x y name\n\
              \nCommand Options\n\n  -a-name=<string>\n     A name.\n\n  -cas\n     Compare first.\n\
              \nHTTP API Options\n\n  -token=<value>\n     A token.\n"

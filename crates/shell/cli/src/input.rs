@@ -42,11 +42,14 @@ pub(crate) fn stdin(environment: &mut Environment) -> Result<Vec<u8>, InputError
 }
 
 /// Reads a file for `@path` and stdin for `-`; any other argument is the value itself.
-pub(crate) fn word(environment: &mut Environment, word: &str) -> Result<Vec<u8>, InputError> {
-    match word.strip_prefix('@') {
+pub(crate) fn data_arg(
+    environment: &mut Environment,
+    data_arg: &str,
+) -> Result<Vec<u8>, InputError> {
+    match data_arg.strip_prefix('@') {
         Some(path) => file(environment, path),
-        None if word == "-" => stdin(environment),
-        None => Ok(word.as_bytes().to_vec()),
+        None if data_arg == "-" => stdin(environment),
+        None => Ok(data_arg.as_bytes().to_vec()),
     }
 }
 

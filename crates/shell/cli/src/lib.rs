@@ -16,9 +16,9 @@ mod output;
 mod reference;
 mod registry;
 mod run;
+mod subcommand;
 mod system;
 mod unknown;
-mod verb;
 
 // Public for the fuzz targets, which parse command lines with it.
 pub mod goflag;

@@ -3,13 +3,13 @@
 
 use std::fmt::Write;
 
-use crate::client::flags::{ClientFlags, Groups};
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::commands::version::PROCONSUL_VERSION;
 use crate::goflag::{FlagDoc, FlagSet};
 use crate::registry::ENTRIES;
-use crate::verb::{Entry, Kind};
+use crate::subcommand::{CommandEntry, EntryKind};
 
-const BEGINNING: &str = "\
+const HEADER: &str = "\
 .SH NAME
 consul \\- service discovery and service mesh across peered clusters
 .SH SYNOPSIS
@@ -29,7 +29,7 @@ Every command accepts
 .BR \\-help .
 ";
 
-const END: &str = "\
+const FOOTER: &str = "\
 .SH ENVIRONMENT
 The options above list the variables that provide their defaults. In addition:
 .TP
@@ -54,19 +54,19 @@ removes it.
 pub(crate) fn page() -> String {
     let mut text =
         format!(".TH CONSUL 1 \"\" \"Proconsul {PROCONSUL_VERSION}\" \"User Commands\"\n");
-    text.push_str(BEGINNING);
+    text.push_str(HEADER);
     let shared = shared_flags();
     text.push_str(".SH COMMANDS\n");
     for entry in ENTRIES {
-        command(&mut text, entry, &shared);
+        write_command(&mut text, entry, &shared);
     }
     text.push_str(
         ".SH CONNECTION OPTIONS\nCommands that contact an agent accept these options. Each command's help lists those that apply to it.\n",
     );
     for flag in &shared {
-        option(&mut text, flag);
+        write_option(&mut text, flag);
     }
-    text.push_str(END);
+    text.push_str(FOOTER);
     text
 }
 
@@ -74,44 +74,44 @@ pub(crate) fn page() -> String {
 pub(crate) fn shared_flags() -> Vec<FlagDoc> {
     let mut flags = ClientFlags::default();
     let mut set = FlagSet::default();
-    flags.bind(&mut set, Groups::CSM);
+    flags.bind(&mut set, FlagGroups::SERVER_TENANCY);
     set.docs()
 }
 
-fn command(text: &mut String, entry: &Entry, shared: &[FlagDoc]) {
+fn write_command(text: &mut String, entry: &CommandEntry, shared: &[FlagDoc]) {
     let page = &entry.page;
     // Writing to a String cannot fail.
-    let _ = writeln!(text, ".SS consul {}", escaped(page.path));
-    if !matches!(entry.kind, Kind::Group) {
+    let _ = writeln!(text, ".SS consul {}", escape_roff(page.path));
+    if !matches!(entry.kind, EntryKind::Group) {
         for usage in page.usage {
             let usage = format!("consul {} {usage}", page.path);
-            let _ = writeln!(text, ".B {}\n.br", escaped(usage.trim_end()));
+            let _ = writeln!(text, ".B {}\n.br", escape_roff(usage.trim_end()));
         }
     }
     for about in page.about {
         match about.strip_prefix("$ ") {
             Some(example) => {
-                let _ = writeln!(text, ".PP\n.RS 4\n.nf\n$ {}\n.fi\n.RE", escaped(example));
+                let _ = writeln!(text, ".PP\n.RS 4\n.nf\n$ {}\n.fi\n.RE", escape_roff(example));
             }
             None => {
-                let _ = writeln!(text, ".PP\n{}", escaped(about));
+                let _ = writeln!(text, ".PP\n{}", escape_roff(about));
             }
         }
     }
     for flag in entry.flags().iter().filter(|flag| !shared.contains(flag)) {
-        option(text, flag);
+        write_option(text, flag);
     }
 }
 
-fn option(text: &mut String, flag: &FlagDoc) {
+fn write_option(text: &mut String, flag: &FlagDoc) {
     let hint = if flag.hint.is_empty() { String::new() } else { format!("=<{}>", flag.hint) };
-    let name = escaped(&format!("-{}{hint}", flag.name));
-    let _ = writeln!(text, ".TP\n.B {name}\n{}", escaped(&flag.doc));
+    let name = escape_roff(&format!("-{}{hint}", flag.name));
+    let _ = writeln!(text, ".TP\n.B {name}\n{}", escape_roff(&flag.doc));
 }
 
 /// Escapes text for roff: backslashes, a leading control character, and dashes, so that they can be
 /// copied.
-fn escaped(text: &str) -> String {
+fn escape_roff(text: &str) -> String {
     let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
     let text = text.replace('\\', "\\e").replace('-', "\\-").replace('…', "...");
     if text.starts_with(['.', '\'']) { format!("\\&{text}") } else { text }
@@ -119,17 +119,21 @@ fn escaped(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{escaped, page};
+    use super::{escape_roff, page};
     use crate::registry::ENTRIES;
 
     #[test]
     fn lists_every_command_and_option() {
         let page = page();
         for entry in ENTRIES {
-            let heading = format!("\n.SS consul {}\n", escaped(entry.page.path));
+            let heading = format!("\n.SS consul {}\n", escape_roff(entry.page.path));
             assert_eq!(page.matches(&heading).count(), 1, "{heading}");
             for flag in entry.flags() {
-                assert!(page.contains(&format!("\n.B \\-{}", escaped(flag.name))), "{}", flag.name);
+                assert!(
+                    page.contains(&format!("\n.B \\-{}", escape_roff(flag.name))),
+                    "{}",
+                    flag.name
+                );
             }
         }
     }
@@ -143,6 +147,6 @@ mod tests {
         for line in page().lines().filter(|line| line.starts_with(['.', '\''])) {
             assert!(KNOWN.contains(&line.split(' ').next().unwrap()), "{line}");
         }
-        assert_eq!(escaped(".x -a\\b"), "\\&.x \\-a\\eb");
+        assert_eq!(escape_roff(".x -a\\b"), "\\&.x \\-a\\eb");
     }
 }

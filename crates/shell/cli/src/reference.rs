@@ -3,7 +3,7 @@
 use crate::goflag::FlagDoc;
 use crate::manual::shared_flags;
 use crate::registry::ENTRIES;
-use crate::verb::{Entry, Kind};
+use crate::subcommand::{CommandEntry, EntryKind};
 
 const INTRODUCTION: &str = "\
 # CLI
@@ -46,11 +46,11 @@ pub fn reference() -> String {
     page
 }
 
-fn section(entry: &Entry, shared: &[FlagDoc]) -> String {
+fn section(entry: &CommandEntry, shared: &[FlagDoc]) -> String {
     let path = entry.page.path;
     let level = if path.contains(' ') { "###" } else { "##" };
     let mut text = format!("\n{level} consul {path}\n");
-    if !matches!(entry.kind, Kind::Group) && !entry.page.usage.is_empty() {
+    if !matches!(entry.kind, EntryKind::Group) && !entry.page.usage.is_empty() {
         text.push_str("\n```text\n");
         for usage in entry.page.usage {
             text.push_str(format!("consul {path} {usage}").trim_end());

@@ -26,157 +26,157 @@ use crate::commands::reload::Reload;
 use crate::commands::rtt::Rtt;
 use crate::commands::services;
 use crate::commands::snapshot;
-use crate::commands::tenancy::{self, Namespace, Noun, Partition};
+use crate::commands::tenancy::{self, Namespace, Partition, TenancyLevel};
 use crate::commands::tls;
 use crate::commands::validate::Validate;
 use crate::commands::version::Version;
 use crate::commands::watch::Watch;
 use crate::goflag::{FlagDoc, Section};
-use crate::help::Page;
-use crate::verb::{Action, Entry};
+use crate::help::HelpPage;
+use crate::subcommand::{Action, CommandEntry};
 
 /// All commands and groups, sorted by path.
-pub(crate) static ENTRIES: &[Entry] = &[
-    Entry::group(acl::GROUP),
-    Entry::group(acl::AUTH_METHOD),
-    Entry::verb::<acl::AuthMethodCreate>(),
-    Entry::verb::<acl::AuthMethodDelete>(),
-    Entry::verb::<acl::AuthMethodList>(),
-    Entry::verb::<acl::AuthMethodRead>(),
-    Entry::verb::<acl::AuthMethodUpdate>(),
-    Entry::group(acl::BINDING_RULE),
-    Entry::verb::<acl::BindingRuleCreate>(),
-    Entry::verb::<acl::BindingRuleDelete>(),
-    Entry::verb::<acl::BindingRuleList>(),
-    Entry::verb::<acl::BindingRuleRead>(),
-    Entry::verb::<acl::BindingRuleUpdate>(),
-    Entry::verb::<acl::Bootstrap>(),
-    Entry::group(acl::POLICY),
-    Entry::verb::<acl::PolicyCreate>(),
-    Entry::verb::<acl::PolicyDelete>(),
-    Entry::verb::<acl::PolicyList>(),
-    Entry::verb::<acl::PolicyRead>(),
-    Entry::verb::<acl::PolicyUpdate>(),
-    Entry::group(acl::ROLE),
-    Entry::verb::<acl::RoleCreate>(),
-    Entry::verb::<acl::RoleDelete>(),
-    Entry::verb::<acl::RoleList>(),
-    Entry::verb::<acl::RoleRead>(),
-    Entry::verb::<acl::RoleUpdate>(),
-    Entry::verb::<acl::SetAgentToken>(),
-    Entry::group(acl::TEMPLATED_POLICY),
-    Entry::verb::<acl::TemplatedPolicyList>(),
-    Entry::verb::<acl::TemplatedPolicyPreview>(),
-    Entry::verb::<acl::TemplatedPolicyRead>(),
-    Entry::group(acl::TOKEN),
-    Entry::verb::<acl::TokenClone>(),
-    Entry::verb::<acl::TokenCreate>(),
-    Entry::verb::<acl::TokenDelete>(),
-    Entry::verb::<acl::TokenList>(),
-    Entry::verb::<acl::TokenRead>(),
-    Entry::verb::<acl::TokenUpdate>(),
-    Entry::elsewhere(AGENT, config::usage, agent_flags),
-    Entry::group(catalog::GROUP),
-    Entry::verb::<Datacenters>(),
-    Entry::verb::<Nodes>(),
-    Entry::verb::<catalog::Services>(),
-    Entry::group(config_entry::GROUP),
-    Entry::verb::<config_entry::Delete>(),
-    Entry::verb::<config_entry::List>(),
-    Entry::verb::<config_entry::Read>(),
-    Entry::verb::<config_entry::Write>(),
-    Entry::group(connect::GROUP),
-    Entry::group(connect::CA),
-    Entry::verb::<CaGetConfig>(),
-    Entry::verb::<CaSetConfig>(),
-    Entry::verb::<connect::Proxy>(),
-    Entry::verb::<Debug>(),
-    Entry::verb::<Event>(),
-    Entry::verb::<Exec>(),
-    Entry::verb::<ForceLeave>(),
-    Entry::verb::<Info>(),
-    Entry::group(intention::GROUP),
-    Entry::verb::<intention::Check>(),
-    Entry::verb::<intention::Create>(),
-    Entry::verb::<intention::Delete>(),
-    Entry::verb::<intention::Explain>(),
-    Entry::verb::<intention::Get>(),
-    Entry::verb::<intention::List>(),
-    Entry::verb::<intention::Match>(),
-    Entry::verb::<Join>(),
-    Entry::verb::<Keygen>(),
-    Entry::verb::<Keyring>(),
-    Entry::group(kv::GROUP),
-    Entry::verb::<kv::Delete>(),
-    Entry::verb::<kv::Export>(),
-    Entry::verb::<kv::Get>(),
-    Entry::verb::<kv::Import>(),
-    Entry::verb::<kv::Put>(),
-    Entry::verb::<Leave>(),
-    Entry::verb::<Lock>(),
-    Entry::verb::<Login>(),
-    Entry::verb::<Logout>(),
-    Entry::verb::<Maint>(),
-    Entry::verb::<Members>(),
-    Entry::verb::<Monitor>(),
-    Entry::group(Namespace::GROUP),
-    Entry::verb::<tenancy::Create<Namespace>>(),
-    Entry::verb::<tenancy::Delete<Namespace>>(),
-    Entry::verb::<tenancy::List<Namespace>>(),
-    Entry::verb::<tenancy::Read<Namespace>>(),
-    Entry::verb::<tenancy::Update<Namespace>>(),
-    Entry::verb::<tenancy::Write<Namespace>>(),
-    Entry::group(operator::GROUP),
-    Entry::group(operator::AUTOPILOT),
-    Entry::verb::<operator::AutopilotGetConfig>(),
-    Entry::verb::<operator::AutopilotSetConfig>(),
-    Entry::verb::<operator::AutopilotState>(),
-    Entry::group(operator::RAFT),
-    Entry::verb::<operator::RaftListPeers>(),
-    Entry::verb::<operator::RaftRemovePeer>(),
-    Entry::verb::<operator::RaftTransferLeader>(),
-    Entry::group(operator::USAGE),
-    Entry::verb::<operator::UsageInstances>(),
-    Entry::group(Partition::GROUP),
-    Entry::verb::<tenancy::Create<Partition>>(),
-    Entry::verb::<tenancy::Delete<Partition>>(),
-    Entry::verb::<tenancy::List<Partition>>(),
-    Entry::verb::<tenancy::Read<Partition>>(),
-    Entry::verb::<tenancy::Update<Partition>>(),
-    Entry::verb::<tenancy::Write<Partition>>(),
-    Entry::group(peering::GROUP),
-    Entry::verb::<peering::Delete>(),
-    Entry::verb::<peering::Doctor>(),
-    Entry::verb::<peering::Establish>(),
-    Entry::verb::<peering::ExportedServices>(),
-    Entry::verb::<peering::GenerateToken>(),
-    Entry::verb::<peering::List>(),
-    Entry::verb::<peering::Read>(),
-    Entry::verb::<peering::Retry>(),
-    Entry::verb::<Reload>(),
-    Entry::verb::<Rtt>(),
-    Entry::group(services::GROUP),
-    Entry::verb::<services::Deregister>(),
-    Entry::verb::<services::Export>(),
-    Entry::verb::<services::ExportedServices>(),
-    Entry::verb::<services::ImportedServices>(),
-    Entry::verb::<services::Register>(),
-    Entry::group(snapshot::GROUP),
-    Entry::verb::<snapshot::Decode>(),
-    Entry::verb::<snapshot::Inspect>(),
-    Entry::verb::<snapshot::Restore>(),
-    Entry::verb::<snapshot::Save>(),
-    Entry::group(tls::GROUP),
-    Entry::group(tls::CA),
-    Entry::verb::<tls::CaCreate>(),
-    Entry::group(tls::CERT),
-    Entry::verb::<tls::CertCreate>(),
-    Entry::verb::<Validate>(),
-    Entry::verb::<Version>(),
-    Entry::verb::<Watch>(),
+pub(crate) static ENTRIES: &[CommandEntry] = &[
+    CommandEntry::group(acl::GROUP),
+    CommandEntry::group(acl::AUTH_METHOD),
+    CommandEntry::command::<acl::AuthMethodCreate>(),
+    CommandEntry::command::<acl::AuthMethodDelete>(),
+    CommandEntry::command::<acl::AuthMethodList>(),
+    CommandEntry::command::<acl::AuthMethodRead>(),
+    CommandEntry::command::<acl::AuthMethodUpdate>(),
+    CommandEntry::group(acl::BINDING_RULE),
+    CommandEntry::command::<acl::BindingRuleCreate>(),
+    CommandEntry::command::<acl::BindingRuleDelete>(),
+    CommandEntry::command::<acl::BindingRuleList>(),
+    CommandEntry::command::<acl::BindingRuleRead>(),
+    CommandEntry::command::<acl::BindingRuleUpdate>(),
+    CommandEntry::command::<acl::Bootstrap>(),
+    CommandEntry::group(acl::POLICY),
+    CommandEntry::command::<acl::PolicyCreate>(),
+    CommandEntry::command::<acl::PolicyDelete>(),
+    CommandEntry::command::<acl::PolicyList>(),
+    CommandEntry::command::<acl::PolicyRead>(),
+    CommandEntry::command::<acl::PolicyUpdate>(),
+    CommandEntry::group(acl::ROLE),
+    CommandEntry::command::<acl::RoleCreate>(),
+    CommandEntry::command::<acl::RoleDelete>(),
+    CommandEntry::command::<acl::RoleList>(),
+    CommandEntry::command::<acl::RoleRead>(),
+    CommandEntry::command::<acl::RoleUpdate>(),
+    CommandEntry::command::<acl::SetAgentToken>(),
+    CommandEntry::group(acl::TEMPLATED_POLICY),
+    CommandEntry::command::<acl::TemplatedPolicyList>(),
+    CommandEntry::command::<acl::TemplatedPolicyPreview>(),
+    CommandEntry::command::<acl::TemplatedPolicyRead>(),
+    CommandEntry::group(acl::TOKEN),
+    CommandEntry::command::<acl::TokenClone>(),
+    CommandEntry::command::<acl::TokenCreate>(),
+    CommandEntry::command::<acl::TokenDelete>(),
+    CommandEntry::command::<acl::TokenList>(),
+    CommandEntry::command::<acl::TokenRead>(),
+    CommandEntry::command::<acl::TokenUpdate>(),
+    CommandEntry::external(AGENT, config::usage, agent_flags),
+    CommandEntry::group(catalog::GROUP),
+    CommandEntry::command::<Datacenters>(),
+    CommandEntry::command::<Nodes>(),
+    CommandEntry::command::<catalog::Services>(),
+    CommandEntry::group(config_entry::GROUP),
+    CommandEntry::command::<config_entry::Delete>(),
+    CommandEntry::command::<config_entry::List>(),
+    CommandEntry::command::<config_entry::Read>(),
+    CommandEntry::command::<config_entry::Write>(),
+    CommandEntry::group(connect::GROUP),
+    CommandEntry::group(connect::CA),
+    CommandEntry::command::<CaGetConfig>(),
+    CommandEntry::command::<CaSetConfig>(),
+    CommandEntry::command::<connect::Proxy>(),
+    CommandEntry::command::<Debug>(),
+    CommandEntry::command::<Event>(),
+    CommandEntry::command::<Exec>(),
+    CommandEntry::command::<ForceLeave>(),
+    CommandEntry::command::<Info>(),
+    CommandEntry::group(intention::GROUP),
+    CommandEntry::command::<intention::Check>(),
+    CommandEntry::command::<intention::Create>(),
+    CommandEntry::command::<intention::Delete>(),
+    CommandEntry::command::<intention::Explain>(),
+    CommandEntry::command::<intention::Get>(),
+    CommandEntry::command::<intention::List>(),
+    CommandEntry::command::<intention::Match>(),
+    CommandEntry::command::<Join>(),
+    CommandEntry::command::<Keygen>(),
+    CommandEntry::command::<Keyring>(),
+    CommandEntry::group(kv::GROUP),
+    CommandEntry::command::<kv::Delete>(),
+    CommandEntry::command::<kv::Export>(),
+    CommandEntry::command::<kv::Get>(),
+    CommandEntry::command::<kv::Import>(),
+    CommandEntry::command::<kv::Put>(),
+    CommandEntry::command::<Leave>(),
+    CommandEntry::command::<Lock>(),
+    CommandEntry::command::<Login>(),
+    CommandEntry::command::<Logout>(),
+    CommandEntry::command::<Maint>(),
+    CommandEntry::command::<Members>(),
+    CommandEntry::command::<Monitor>(),
+    CommandEntry::group(Namespace::GROUP),
+    CommandEntry::command::<tenancy::Create<Namespace>>(),
+    CommandEntry::command::<tenancy::Delete<Namespace>>(),
+    CommandEntry::command::<tenancy::List<Namespace>>(),
+    CommandEntry::command::<tenancy::Read<Namespace>>(),
+    CommandEntry::command::<tenancy::Update<Namespace>>(),
+    CommandEntry::command::<tenancy::Write<Namespace>>(),
+    CommandEntry::group(operator::GROUP),
+    CommandEntry::group(operator::AUTOPILOT),
+    CommandEntry::command::<operator::AutopilotGetConfig>(),
+    CommandEntry::command::<operator::AutopilotSetConfig>(),
+    CommandEntry::command::<operator::AutopilotState>(),
+    CommandEntry::group(operator::RAFT),
+    CommandEntry::command::<operator::RaftListPeers>(),
+    CommandEntry::command::<operator::RaftRemovePeer>(),
+    CommandEntry::command::<operator::RaftTransferLeader>(),
+    CommandEntry::group(operator::USAGE),
+    CommandEntry::command::<operator::UsageInstances>(),
+    CommandEntry::group(Partition::GROUP),
+    CommandEntry::command::<tenancy::Create<Partition>>(),
+    CommandEntry::command::<tenancy::Delete<Partition>>(),
+    CommandEntry::command::<tenancy::List<Partition>>(),
+    CommandEntry::command::<tenancy::Read<Partition>>(),
+    CommandEntry::command::<tenancy::Update<Partition>>(),
+    CommandEntry::command::<tenancy::Write<Partition>>(),
+    CommandEntry::group(peering::GROUP),
+    CommandEntry::command::<peering::Delete>(),
+    CommandEntry::command::<peering::Doctor>(),
+    CommandEntry::command::<peering::Establish>(),
+    CommandEntry::command::<peering::ExportedServices>(),
+    CommandEntry::command::<peering::GenerateToken>(),
+    CommandEntry::command::<peering::List>(),
+    CommandEntry::command::<peering::Read>(),
+    CommandEntry::command::<peering::Retry>(),
+    CommandEntry::command::<Reload>(),
+    CommandEntry::command::<Rtt>(),
+    CommandEntry::group(services::GROUP),
+    CommandEntry::command::<services::Deregister>(),
+    CommandEntry::command::<services::Export>(),
+    CommandEntry::command::<services::ExportedServices>(),
+    CommandEntry::command::<services::ImportedServices>(),
+    CommandEntry::command::<services::Register>(),
+    CommandEntry::group(snapshot::GROUP),
+    CommandEntry::command::<snapshot::Decode>(),
+    CommandEntry::command::<snapshot::Inspect>(),
+    CommandEntry::command::<snapshot::Restore>(),
+    CommandEntry::command::<snapshot::Save>(),
+    CommandEntry::group(tls::GROUP),
+    CommandEntry::group(tls::CA),
+    CommandEntry::command::<tls::CaCreate>(),
+    CommandEntry::group(tls::CERT),
+    CommandEntry::command::<tls::CertCreate>(),
+    CommandEntry::command::<Validate>(),
+    CommandEntry::command::<Version>(),
+    CommandEntry::command::<Watch>(),
 ];
 
-const AGENT: Page = Page {
+const AGENT: HelpPage = HelpPage {
     path: "agent",
     synopsis: "Run an agent",
     usage: &["[options]"],
@@ -184,43 +184,43 @@ const AGENT: Page = Page {
 };
 
 fn agent_flags() -> Vec<FlagDoc> {
-    let shown = |flag: config::AgentFlag| FlagDoc {
+    let to_flag_doc = |flag: config::AgentFlag| FlagDoc {
         name: flag.name,
         hint: flag.hint,
         doc: flag.text.into(),
         section: Section::Command,
         default: None,
     };
-    config::flags().into_iter().map(shown).collect()
+    config::flags().into_iter().map(to_flag_doc).collect()
 }
 
 /// The action for `consul -v`.
-pub(crate) const VERSION: Action = Entry::action_of::<Version>();
+pub(crate) const VERSION: Action = CommandEntry::action_for::<Version>();
 
 /// Consul commands that are not implemented yet, listed so that they are not reported as typos.
-const LATER: &[&str] =
+const UNIMPLEMENTED: &[&str] =
     &["connect envoy", "connect expose", "connect redirect-traffic", "resource", "troubleshoot"];
 
 /// Returns the entry whose path is the longest prefix of `words`.
-pub(crate) fn longest(words: &[String]) -> Option<&'static Entry> {
+pub(crate) fn longest_match(words: &[String]) -> Option<&'static CommandEntry> {
     ENTRIES
         .iter()
-        .filter(|entry| begins(words, entry.page.path))
+        .filter(|entry| starts_with_path(words, entry.page.path))
         .max_by_key(|entry| entry.page.path.len())
 }
 
 /// Returns the unimplemented command that `words` starts with, if any.
-pub(crate) fn later(words: &[String]) -> Option<&'static str> {
-    LATER.iter().copied().find(|path| begins(words, path))
+pub(crate) fn find_unimplemented(words: &[String]) -> Option<&'static str> {
+    UNIMPLEMENTED.iter().copied().find(|path| starts_with_path(words, path))
 }
 
 /// Returns the top-level commands and groups.
-pub(crate) fn top_level() -> impl Iterator<Item = &'static Entry> {
+pub(crate) fn top_level() -> impl Iterator<Item = &'static CommandEntry> {
     ENTRIES.iter().filter(|entry| !entry.page.path.contains(' '))
 }
 
 /// Returns the direct children of the group at `path`.
-pub(crate) fn children(path: &'static str) -> impl Iterator<Item = &'static Entry> {
+pub(crate) fn children(path: &'static str) -> impl Iterator<Item = &'static CommandEntry> {
     ENTRIES.iter().filter(move |entry| {
         entry
             .page
@@ -231,36 +231,36 @@ pub(crate) fn children(path: &'static str) -> impl Iterator<Item = &'static Entr
     })
 }
 
-fn begins(words: &[String], path: &str) -> bool {
+fn starts_with_path(words: &[String], path: &str) -> bool {
     let mut words = words.iter();
     path.split(' ').all(|part| words.next().is_some_and(|word| word == part))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{ENTRIES, LATER, children, later, longest};
-    use crate::verb::{Entry, Kind};
+    use super::{ENTRIES, UNIMPLEMENTED, children, find_unimplemented, longest_match};
+    use crate::subcommand::{CommandEntry, EntryKind};
 
     fn words(line: &str) -> Vec<String> {
         line.split(' ').map(str::to_owned).collect()
     }
 
     fn path(line: &str) -> Option<&'static str> {
-        longest(&words(line)).map(|entry: &Entry| entry.page.path)
+        longest_match(&words(line)).map(|entry: &CommandEntry| entry.page.path)
     }
 
     #[test]
     fn paths_are_sorted_and_unique() {
         let paths: Vec<&str> = ENTRIES.iter().map(|entry| entry.page.path).collect();
         assert!(paths.is_sorted_by(|a, b| a < b), "{paths:?}");
-        assert!(LATER.is_sorted());
-        assert!(LATER.iter().all(|path| !paths.contains(path)));
+        assert!(UNIMPLEMENTED.is_sorted());
+        assert!(UNIMPLEMENTED.iter().all(|path| !paths.contains(path)));
     }
 
     #[test]
     fn only_groups_have_children() {
         for entry in ENTRIES {
-            let is_group = matches!(entry.kind, Kind::Group);
+            let is_group = matches!(entry.kind, EntryKind::Group);
             assert_eq!(children(entry.page.path).count() > 0, is_group, "{}", entry.page.path);
             assert!(!entry.page.usage.is_empty() && !entry.page.about.is_empty());
         }
@@ -271,7 +271,7 @@ mod tests {
         assert_eq!(path("operator raft list-peers x"), Some("operator raft list-peers"));
         assert_eq!(path("operator raft nosuch"), Some("operator raft"));
         assert_eq!(path("kvx"), None);
-        assert_eq!(later(&words("troubleshoot proxy")), Some("troubleshoot"));
-        assert_eq!(later(&words("operator raft list-peers")), None);
+        assert_eq!(find_unimplemented(&words("troubleshoot proxy")), Some("troubleshoot"));
+        assert_eq!(find_unimplemented(&words("operator raft list-peers")), None);
     }
 }

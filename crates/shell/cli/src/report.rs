@@ -15,7 +15,7 @@ use crate::output::terminal;
 #[must_use]
 pub struct Report {
     data: Vec<u8>,
-    remarks: Vec<String>,
+    notices: Vec<String>,
     exit: u8,
 }
 
@@ -69,14 +69,14 @@ impl Report {
     }
 
     /// Adds a line for stderr.
-    pub fn remark(mut self, remark: impl Into<String>) -> Self {
-        self.remarks.push(remark.into());
+    pub fn notice(mut self, notice: impl Into<String>) -> Self {
+        self.notices.push(notice.into());
         self
     }
 
     /// Adds a line for stderr for each warning.
     pub(crate) fn warnings<'a>(self, warnings: impl Iterator<Item = &'a str>) -> Self {
-        warnings.fold(self, |report, warning| report.remark(format!("Warning: {warning}")))
+        warnings.fold(self, |report, warning| report.notice(format!("Warning: {warning}")))
     }
 
     /// Sets the exit code.
@@ -108,21 +108,21 @@ impl Failure {
     }
 
     /// Appends text to the message.
-    pub(crate) fn and(mut self, text: &str) -> Self {
+    pub(crate) fn append(mut self, text: &str) -> Self {
         self.message.push_str(text);
         self
     }
 }
 
 /// Extension trait that converts an error into a [`Failure`] with context.
-pub(crate) trait Doing<T> {
+pub(crate) trait ResultExt<T> {
     /// Formats the error as `context: error`.
-    fn doing(self, doing: &str) -> Result<T, Failure>;
+    fn context(self, context: &str) -> Result<T, Failure>;
 }
 
-impl<T, E: std::fmt::Display> Doing<T> for Result<T, E> {
-    fn doing(self, doing: &str) -> Result<T, Failure> {
-        self.map_err(|reason| Failure::new(format!("{doing}: {reason}")))
+impl<T, E: std::fmt::Display> ResultExt<T> for Result<T, E> {
+    fn context(self, context: &str) -> Result<T, Failure> {
+        self.map_err(|reason| Failure::new(format!("{context}: {reason}")))
     }
 }
 
@@ -131,7 +131,7 @@ pub struct Console {
     out: Box<dyn Write>,
     err: Box<dyn Write>,
     /// The error that ended writing to stdout, if any.
-    broken: Option<io::ErrorKind>,
+    stdout_error: Option<io::ErrorKind>,
     /// Destination of progress output.
     pub(crate) terminal: Terminal,
 }
@@ -145,7 +145,7 @@ impl std::fmt::Debug for Console {
 impl Console {
     /// Creates a console that writes data to `out` and diagnostics to `err`.
     pub fn new(out: Box<dyn Write>, err: Box<dyn Write>) -> Self {
-        Self { out, err, broken: None, terminal: Terminal::default() }
+        Self { out, err, stdout_error: None, terminal: Terminal::default() }
     }
 
     /// Enables progress output on `terminal`.
@@ -157,36 +157,36 @@ impl Console {
     /// Prints a report and returns its exit code. A broken pipe ends the output but is not a
     /// failure.
     pub(crate) fn print(&mut self, report: &Report) -> i32 {
-        if self.is_read()
+        if self.is_stdout_open()
             && let Err(error) = self.out.write_all(&report.data).and_then(|()| self.out.flush())
         {
-            self.broken = Some(error.kind());
+            self.stdout_error = Some(error.kind());
             if error.kind() != io::ErrorKind::BrokenPipe {
-                self.say(&format!("Error writing output: {error}"));
+                self.print_stderr(&format!("Error writing output: {error}"));
             }
         }
-        for remark in &report.remarks {
-            self.say(remark);
+        for notice in &report.notices {
+            self.print_stderr(notice);
         }
-        match self.broken {
+        match self.stdout_error {
             Some(kind) if kind != io::ErrorKind::BrokenPipe => 1,
             _ => i32::from(report.exit),
         }
     }
 
     /// Returns `true` if stdout is still writable.
-    pub(crate) const fn is_read(&self) -> bool {
-        self.broken.is_none()
+    pub(crate) const fn is_stdout_open(&self) -> bool {
+        self.stdout_error.is_none()
     }
 
     /// Prints a failure and returns its exit code.
     pub(crate) fn fail(&mut self, failure: &Failure) -> i32 {
-        self.say(&failure.message);
+        self.print_stderr(&failure.message);
         i32::from(failure.exit)
     }
 
     /// Writes a line to stderr, ignoring errors since there is nowhere to report them.
-    pub(crate) fn say(&mut self, line: &str) {
+    pub(crate) fn print_stderr(&mut self, line: &str) {
         drop(writeln!(self.err, "{}", terminal::block(line)));
     }
 }

@@ -5,9 +5,9 @@ use crate::environment::Environment;
 use crate::help;
 use crate::manual;
 use crate::registry::{self, ENTRIES};
-use crate::report::{Doing, Failure, Report};
-use crate::unknown::no_command;
-use crate::verb::{Action, Entry, Kind};
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Action, CommandEntry, EntryKind};
+use crate::unknown::unknown_command_message;
 
 /// Runs a command in this process's environment and returns its exit code. `argv` excludes the
 /// program name.
@@ -16,17 +16,17 @@ use crate::verb::{Action, Entry, Kind};
 /// for success, 1 for an error, 2 for command-specific conditions, and 127 for an unknown command.
 #[must_use]
 pub fn run(argv: Vec<String>) -> i32 {
-    run_in(argv, Environment::of_process())
+    run_in(argv, Environment::from_process())
 }
 
 /// Runs a command in the given environment.
 #[must_use]
 pub fn run_in(argv: Vec<String>, mut environment: Environment) -> i32 {
-    if let Some(candidates) = completion::asked(&environment) {
+    if let Some(candidates) = completion::complete_from_env(&environment) {
         return environment.console.print(&Report::lines(candidates));
     }
-    if let Some(done) = own_flag(argv.first().map_or("", String::as_str), &environment) {
-        return match done {
+    if let Some(result) = run_global_flag(argv.first().map_or("", String::as_str), &environment) {
+        return match result {
             Ok(report) => environment.console.print(&report),
             Err(failure) => environment.console.fail(&failure),
         };
@@ -35,25 +35,29 @@ pub fn run_in(argv: Vec<String>, mut environment: Environment) -> i32 {
     if line.version {
         return execute(registry::VERSION, Vec::new(), &mut environment);
     }
-    let Some(entry) = line.entry else { return unknown(&line, &mut environment) };
+    let Some(entry) = line.entry else { return report_unknown_command(&line, &mut environment) };
     if line.help {
-        return environment.console.print(&Report::text(help_of(entry).trim_end()));
+        return environment.console.print(&Report::text(help_text(entry).trim_end()));
     }
     if line.flags_before {
         let text = "Invalid flags before the subcommand. If these flags are for\n\
                     the subcommand, please put them after the subcommand.\n\n";
-        let text = format!("{text}{}", help_of(entry).trim_end());
+        let text = format!("{text}{}", help_text(entry).trim_end());
         return environment.console.fail(&Failure::new(text));
     }
     match entry.kind {
-        Kind::Group => {
+        EntryKind::Group => {
             let path = entry.page.path;
             let has_more = line.words.len() > path.split(' ').count();
-            let text = if has_more { no_command(path, &line.words) } else { help_of(entry) };
+            let text = if has_more {
+                unknown_command_message(path, &line.words)
+            } else {
+                help_text(entry)
+            };
             environment.console.fail(&Failure::new(text.trim_end()))
         }
-        Kind::Verb(action) => execute(action, line.rest, &mut environment),
-        Kind::Elsewhere(..) => {
+        EntryKind::Subcommand(action) => execute(action, line.rest, &mut environment),
+        EntryKind::External(..) => {
             let text = format!("`consul {}` must be started by the binary.", entry.page.path);
             environment.console.fail(&Failure::new(text))
         }
@@ -61,11 +65,11 @@ pub fn run_in(argv: Vec<String>, mut environment: Environment) -> i32 {
 }
 
 /// Handles a top-level flag that needs no subcommand. Returns `None` if `word` is not one.
-fn own_flag(word: &str, environment: &Environment) -> Option<Result<Report, Failure>> {
+fn run_global_flag(word: &str, environment: &Environment) -> Option<Result<Report, Failure>> {
     let name = word.strip_prefix("--").or_else(|| word.strip_prefix('-'))?;
     match name {
         "autocomplete-install" => {
-            let binary = std::env::current_exe().doing("Error locating the consul executable");
+            let binary = std::env::current_exe().context("Error locating the consul executable");
             Some(binary.and_then(|binary| completion::install(environment, &binary)))
         }
         "autocomplete-uninstall" => Some(completion::uninstall(environment)),
@@ -74,16 +78,16 @@ fn own_flag(word: &str, environment: &Environment) -> Option<Result<Report, Fail
     }
 }
 
-fn unknown(line: &CommandLine, environment: &mut Environment) -> i32 {
+fn report_unknown_command(line: &CommandLine, environment: &mut Environment) -> i32 {
     let console = &mut environment.console;
-    if let Some(later) = registry::later(&line.words) {
+    if let Some(later) = registry::find_unimplemented(&line.words) {
         let text = format!("`consul {later}` is not part of this version of Proconsul yet.");
         return console.fail(&Failure::new(text).exit(127));
     }
     if !line.words.is_empty() {
-        return console.fail(&Failure::new(no_command("", &line.words)).exit(127));
+        return console.fail(&Failure::new(unknown_command_message("", &line.words)).exit(127));
     }
-    let top = help::top(registry::top_level().map(|entry| &entry.page));
+    let top = help::top_level_help(registry::top_level().map(|entry| &entry.page));
     if line.help {
         return console.print(&Report::text(top));
     }
@@ -108,20 +112,20 @@ fn execute(action: Action, argv: Vec<String>, environment: &mut Environment) -> 
 }
 
 /// Renders the help page of a command or group.
-fn help_of(entry: &Entry) -> String {
+fn help_text(entry: &CommandEntry) -> String {
     match entry.kind {
-        Kind::Verb(action) => help::verb(&entry.page, &(action.flags)()),
-        Kind::Group => {
+        EntryKind::Subcommand(action) => help::command_help(&entry.page, &(action.flags)()),
+        EntryKind::Group => {
             let children = registry::children(entry.page.path);
-            help::group(&entry.page, children.map(|child| &child.page))
+            help::group_help(&entry.page, children.map(|child| &child.page))
         }
-        Kind::Elsewhere(page, _) => page(),
+        EntryKind::External(page, _) => page(),
     }
 }
 
 /// A command line, split as Consul does it: help flags apply anywhere before `--`.
 struct CommandLine {
-    entry: Option<&'static Entry>,
+    entry: Option<&'static CommandEntry>,
     /// Leading arguments that could name a command.
     words: Vec<String>,
     /// Arguments after the command name.
@@ -140,17 +144,17 @@ impl CommandLine {
         let help = argv.iter().chain(&rest).take_while(|word| *word != "--").any(is_help);
         let version = argv.iter().any(is_version);
         let flags_before = argv.iter().any(|word| !is_help(word));
-        if let Some(noun) = rest.first_mut()
-            && noun == "peerings"
+        if let Some(command) = rest.first_mut()
+            && command == "peerings"
         {
-            "peering".clone_into(noun);
+            "peering".clone_into(command);
         }
         let words: Vec<String> =
             rest.iter().take_while(|word| !word.starts_with('-')).cloned().collect();
         // Do not mistake an unimplemented command for its group plus a stray argument.
-        let entry = match registry::later(&words) {
+        let entry = match registry::find_unimplemented(&words) {
             Some(_) => None,
-            None => registry::longest(&words),
+            None => registry::longest_match(&words),
         };
         if let Some(entry) = entry {
             rest.drain(..entry.page.path.split(' ').count());

@@ -4,34 +4,34 @@ use syntax::spelling::closest;
 
 use crate::registry;
 
-/// Returns the error message for `words`, which start with the group `within` (empty at the top
+/// Returns the error message for `words`, which start with the group `group_path` (empty at the top
 /// level).
-pub(crate) fn no_command(within: &'static str, words: &[String]) -> String {
-    let depth = within.split(' ').filter(|word| !word.is_empty()).count();
-    let typed = words.get(depth).map(String::as_str).unwrap_or_default();
-    let named: Vec<&str> = words.iter().take(depth + 1).map(String::as_str).collect();
-    let named = named.join(" ").escape_debug().to_string();
-    let siblings: Vec<&'static str> = match within {
+pub(crate) fn unknown_command_message(group_path: &'static str, words: &[String]) -> String {
+    let depth = group_path.split(' ').filter(|word| !word.is_empty()).count();
+    let unknown_word = words.get(depth).map(String::as_str).unwrap_or_default();
+    let command: Vec<&str> = words.iter().take(depth + 1).map(String::as_str).collect();
+    let command = command.join(" ").escape_debug().to_string();
+    let siblings: Vec<&'static str> = match group_path {
         "" => registry::top_level().map(|entry| entry.page.path).collect(),
         group => registry::children(group).map(|entry| entry.page.path).collect(),
     };
-    let meant = closest(typed, siblings.iter().map(|path| last_word(path)))
+    let suggestion = closest(unknown_word, siblings.iter().map(|path| last_word(path)))
         .and_then(|word| siblings.iter().copied().find(|path| last_word(path) == word))
-        .map_or_else(|| elsewhere(typed), str::to_owned);
-    if meant.is_empty() {
-        let group = if within.is_empty() { String::new() } else { format!("{within} ") };
-        return format!("unknown command \"{named}\"; run `consul {group}-h` for a list");
+        .map_or_else(|| matches_in_other_groups(unknown_word), str::to_owned);
+    if suggestion.is_empty() {
+        let group = if group_path.is_empty() { String::new() } else { format!("{group_path} ") };
+        return format!("unknown command \"{command}\"; run `consul {group}-h` for a list");
     }
-    format!("unknown command \"{named}\"; did you mean {meant}?")
+    format!("unknown command \"{command}\"; did you mean {suggestion}?")
 }
 
 /// Returns the subcommands of any group with this name, such as `kv export or services export`.
 /// Empty if there are more than three.
-fn elsewhere(typed: &str) -> String {
+fn matches_in_other_groups(unknown_word: &str) -> String {
     let paths = registry::ENTRIES.iter().map(|entry| entry.page.path);
-    let named: Vec<&str> =
-        paths.filter(|path| path.contains(' ') && last_word(path) == typed).collect();
-    if named.len() > 3 { String::new() } else { named.join(" or ") }
+    let matches: Vec<&str> =
+        paths.filter(|path| path.contains(' ') && last_word(path) == unknown_word).collect();
+    if matches.len() > 3 { String::new() } else { matches.join(" or ") }
 }
 
 fn last_word(path: &str) -> &str {
@@ -40,16 +40,16 @@ fn last_word(path: &str) -> &str {
 
 #[cfg(test)]
 mod tests {
-    use super::no_command;
+    use super::unknown_command_message;
 
-    fn said(within: &'static str, line: &str) -> String {
+    fn message(group_path: &'static str, line: &str) -> String {
         let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
-        no_command(within, &words)
+        unknown_command_message(group_path, &words)
     }
 
     #[test]
     fn suggests_closest_command_for_typo() {
-        for (within, line, expected) in [
+        for (group_path, line, expected) in [
             ("", "perring list", "unknown command \"perring\"; did you mean peering?"),
             (
                 "peering",
@@ -65,7 +65,7 @@ mod tests {
             ("", "list", "unknown command \"list\"; run `consul -h` for a list"),
             ("kv", "kv x\n", "unknown command \"kv x\\n\"; run `consul kv -h` for a list"),
         ] {
-            assert_eq!(said(within, line), expected);
+            assert_eq!(message(group_path, line), expected);
         }
     }
 }

@@ -63,8 +63,8 @@ mod tests {
             .http("http://proxy.example:3128")
             .no("10.0.0.0/8,.internal.example")
             .build();
-        let by_proxy = |uri: &'static str| for_target(&Uri::from_static(uri), &proxies).is_some();
-        assert!(by_proxy("http://a.example/") && by_proxy("http://192.168.1.1:80/"));
+        let is_proxied = |uri: &'static str| for_target(&Uri::from_static(uri), &proxies).is_some();
+        assert!(is_proxied("http://a.example/") && is_proxied("http://192.168.1.1:80/"));
         for direct in [
             "http://localhost:1/",
             "http://127.0.0.9/",
@@ -73,7 +73,7 @@ mod tests {
             "http://db.internal.example/",
             "https://a.example/",
         ] {
-            assert!(!by_proxy(direct), "{direct}");
+            assert!(!is_proxied(direct), "{direct}");
         }
     }
 }

@@ -10,18 +10,18 @@ use tokio::{
 };
 
 /// Delay before the next address is tried concurrently.
-const STAGGER: Duration = Duration::from_millis(250);
+const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 
 /// Connects to the first address that accepts.
 ///
 /// # Errors
 /// The resolver's error, or the first connection error if all addresses fail.
 pub async fn connect(target: impl ToSocketAddrs) -> io::Result<TcpStream> {
-    let addresses = alternating(lookup_host(target).await?.collect());
-    first_of(addresses, TcpStream::connect).await
+    let addresses = interleave_families(lookup_host(target).await?.collect());
+    race_connections(addresses, TcpStream::connect).await
 }
 
-async fn first_of<S, F>(
+async fn race_connections<S, F>(
     addresses: Vec<SocketAddr>,
     connect: impl Fn(SocketAddr) -> F,
 ) -> io::Result<S>
@@ -35,27 +35,31 @@ where
         attempts.extend(next.next().map(&connect));
         let has_more = next.len() > 0;
         tokio::select! {
-            ended = attempts.next() => match ended {
+            result = attempts.next() => match result {
                 Some(Ok(stream)) => return Ok(stream),
                 Some(Err(error)) => failure = failure.or(Some(error)),
                 None => {
-                    let nowhere = || io::Error::new(io::ErrorKind::NotFound, "no such host");
-                    return Err(failure.unwrap_or_else(nowhere));
+                    let no_such_host = || io::Error::new(io::ErrorKind::NotFound, "no such host");
+                    return Err(failure.unwrap_or_else(no_such_host));
                 }
             },
-            () = sleep(STAGGER), if has_more => {}
+            () = sleep(ATTEMPT_DELAY), if has_more => {}
         }
     }
 }
 
 /// Interleaves IPv4 and IPv6 addresses, because a whole family is often unreachable. The resolver's
 /// first family goes first.
-fn alternating(addresses: Vec<SocketAddr>) -> Vec<SocketAddr> {
+fn interleave_families(addresses: Vec<SocketAddr>) -> Vec<SocketAddr> {
     let Some(first) = addresses.first().copied() else { return addresses };
-    let (one, two): (Vec<_>, Vec<_>) =
+    let (preferred, fallback): (Vec<_>, Vec<_>) =
         addresses.into_iter().partition(|address| address.is_ipv4() == first.is_ipv4());
-    let count = one.len().max(two.len());
-    (0..count).flat_map(|at| [one.get(at), two.get(at)]).flatten().copied().collect()
+    let count = preferred.len().max(fallback.len());
+    (0..count)
+        .flat_map(|index| [preferred.get(index), fallback.get(index)])
+        .flatten()
+        .copied()
+        .collect()
 }
 
 #[cfg(test)]
@@ -68,7 +72,7 @@ mod tests {
 
     /// Simulates a connection by port: 1 hangs, 2 is refused, and any other connects after that
     /// many milliseconds.
-    async fn reach(address: SocketAddr) -> io::Result<SocketAddr> {
+    async fn mock_connect(address: SocketAddr) -> io::Result<SocketAddr> {
         match address.port() {
             1 => std::future::pending().await,
             2 => Err(io::ErrorKind::ConnectionRefused.into()),
@@ -81,7 +85,7 @@ mod tests {
 
     async fn first(texts: &[&str]) -> (io::Result<u16>, u128) {
         let start = tokio::time::Instant::now();
-        let reached = first_of(addresses(texts), reach).await;
+        let reached = race_connections(addresses(texts), mock_connect).await;
         (reached.map(|address| address.port()), (tokio::time::Instant::now() - start).as_millis())
     }
 
@@ -102,7 +106,7 @@ mod tests {
     fn interleaves_address_families() {
         let all = ["[::1]:1", "[::1]:2", "[::1]:3", "1.1.1.1:1"];
         let expected = ["[::1]:1", "1.1.1.1:1", "[::1]:2", "[::1]:3"];
-        assert_eq!(alternating(addresses(&all)), addresses(&expected));
-        assert_eq!(alternating(Vec::new()), []);
+        assert_eq!(interleave_families(addresses(&all)), addresses(&expected));
+        assert_eq!(interleave_families(Vec::new()), []);
     }
 }

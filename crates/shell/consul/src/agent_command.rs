@@ -9,17 +9,17 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::{
     banner,
-    logging::{self, Log},
+    logging::{self, LogHandle},
     pid_file::PidFile,
     service_manager::ServiceManager,
 };
 
 /// The requested kind of shutdown.
-enum Stop {
+enum ShutdownMode {
     /// Leave the cluster gracefully, then exit with code 0.
     Leave,
     /// Exit without leaving. The exit code is 1, as in Consul, except under a service manager.
-    AtOnce,
+    Immediate,
 }
 
 /// Runs the agent and returns the exit code.
@@ -36,7 +36,7 @@ pub(crate) fn run(argv: &[String]) -> i32 {
         Ok(loaded) => loaded,
         Err(error) => return banner::failure(&error.to_string()),
     };
-    agent::allow_many_open_files();
+    agent::raise_open_file_limit();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let runtime = match runtime {
         Ok(runtime) => runtime,
@@ -56,7 +56,7 @@ async fn serve(
     args: AgentArgs,
     config: AgentConfig,
     warnings: &[config::Warning],
-    log: Log,
+    log: LogHandle,
 ) -> i32 {
     let as_json = config.logging.json;
     if !as_json {
@@ -68,21 +68,21 @@ async fn serve(
     // Register the handler early, because an unhandled SIGHUP (a reload request) terminates the
     // process.
     let hangup = signal(SignalKind::hangup());
-    let manager = Arc::new(ServiceManager::find());
+    let manager = Arc::new(ServiceManager::from_env());
     let pid_file = config.pid_file.clone();
     let (agent, listeners) = match Agent::start(args, config).await {
         Ok(started) => started,
-        Err(error) => return cannot_start(&error, as_json),
+        Err(error) => return report_startup_error(&error, as_json),
     };
     let _pid_file = match pid_file.map(PidFile::write).transpose() {
         Ok(file) => file,
         Err(error) => {
             agent.shutdown().await;
-            return cannot_start(&error, as_json);
+            return report_startup_error(&error, as_json);
         }
     };
-    agent.publishes_log_to(log.feed.clone());
-    follow_log_level(&agent, log);
+    agent.set_log_feed(log.feed.clone());
+    watch_log_level(&agent, log);
     if !as_json {
         banner::started(&agent);
     }
@@ -94,26 +94,26 @@ async fn serve(
     }
     tracing::info!("Consul agent running!");
     agent.spawn(agent::watches::run(agent.clone(), HttpApi::new(agent.clone())));
-    tell_when_ready(&agent, Arc::clone(&manager));
-    let stop = wait(&agent, hangup, &manager).await;
-    match &stop {
-        Stop::Leave => tracing::info!("Graceful shutdown: leaving"),
-        Stop::AtOnce => tracing::info!("Graceful shutdown disabled. Exiting"),
+    notify_when_ready(&agent, Arc::clone(&manager));
+    let mode = wait_for_shutdown(&agent, hangup, &manager).await;
+    match &mode {
+        ShutdownMode::Leave => tracing::info!("Graceful shutdown: leaving"),
+        ShutdownMode::Immediate => tracing::info!("Graceful shutdown disabled. Exiting"),
     }
     manager.stopping();
     tokio::select! {
         () = agent.shutdown() => {}
         () = second_signal() => return 1,
     }
-    match stop {
-        Stop::Leave => 0,
+    match mode {
+        ShutdownMode::Leave => 0,
         // A nonzero code would make the service manager mark its own stop as a failure.
-        Stop::AtOnce => i32::from(!manager.is_there()),
+        ShutdownMode::Immediate => i32::from(!manager.is_present()),
     }
 }
 
 /// Reports a startup error and returns the exit code.
-fn cannot_start(error: &dyn std::error::Error, as_json: bool) -> i32 {
+fn report_startup_error(error: &dyn std::error::Error, as_json: bool) -> i32 {
     if as_json {
         tracing::error!(%error, "Error starting agent");
         return 1;
@@ -123,7 +123,7 @@ fn cannot_start(error: &dyn std::error::Error, as_json: bool) -> i32 {
 
 /// Notifies the service manager once the leader has initialized the management token, the Autopilot
 /// configuration and the CA. The listeners are already serving by then.
-fn tell_when_ready(agent: &Agent, manager: Arc<ServiceManager>) {
+fn notify_when_ready(agent: &Agent, manager: Arc<ServiceManager>) {
     let (server, stopping) = (agent.server().clone(), agent.stopping().clone());
     agent.spawn(async move {
         if stopping.run_until_cancelled(server.initialised()).await.is_some() {
@@ -133,8 +133,8 @@ fn tell_when_ready(agent: &Agent, manager: Arc<ServiceManager>) {
 }
 
 /// Applies log level changes from configuration reloads.
-fn follow_log_level(agent: &Agent, log: Log) {
-    let (mut configs, stopping) = (agent.configs(), agent.stopping().clone());
+fn watch_log_level(agent: &Agent, log: LogHandle) {
+    let (mut configs, stopping) = (agent.subscribe_config(), agent.stopping().clone());
     agent.spawn(async move {
         while let Some(Ok(())) = stopping.run_until_cancelled(configs.changed()).await {
             log.set_level(configs.borrow_and_update().logging.level);
@@ -142,19 +142,23 @@ fn follow_log_level(agent: &Agent, log: Log) {
     });
 }
 
-async fn wait(agent: &Agent, hangup: io::Result<Signal>, manager: &ServiceManager) -> Stop {
+async fn wait_for_shutdown(
+    agent: &Agent,
+    hangup: io::Result<Signal>,
+    manager: &ServiceManager,
+) -> ShutdownMode {
     let kinds = [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::user_defined1()];
-    let (Ok(mut hangup), [Ok(mut interrupt), Ok(mut terminate), Ok(mut user)]) =
+    let (Ok(mut hangup), [Ok(mut interrupt), Ok(mut terminate), Ok(mut sigusr1)]) =
         (hangup, kinds.map(signal))
     else {
         tracing::warn!("cannot install signal handlers; stop the agent with `consul leave`");
-        agent.left().await;
-        return Stop::Leave;
+        agent.leave_requested().await;
+        return ShutdownMode::Leave;
     };
     loop {
-        let rules = agent.config().leave;
+        let leave_config = agent.config().leave;
         tokio::select! {
-            () = received(&mut hangup) => {
+            () = recv_signal(&mut hangup) => {
                 tracing::info!(signal = "hangup", "Caught");
                 manager.reloading();
                 if let Err(error) = agent.reload().await {
@@ -162,16 +166,16 @@ async fn wait(agent: &Agent, hangup: io::Result<Signal>, manager: &ServiceManage
                 }
                 manager.reloaded();
             }
-            () = received(&mut user) => banner::metrics(&http_api::metrics_dump(agent).await),
-            () = received(&mut interrupt) => {
+            () = recv_signal(&mut sigusr1) => banner::metrics(&http_api::metrics_dump(agent).await),
+            () = recv_signal(&mut interrupt) => {
                 tracing::info!(signal = "interrupt", "Caught");
-                return if rules.skip_on_interrupt { Stop::AtOnce } else { Stop::Leave };
+                return if leave_config.skip_on_interrupt { ShutdownMode::Immediate } else { ShutdownMode::Leave };
             }
-            () = received(&mut terminate) => {
+            () = recv_signal(&mut terminate) => {
                 tracing::info!(signal = "terminated", "Caught");
-                return if rules.on_terminate { Stop::Leave } else { Stop::AtOnce };
+                return if leave_config.on_terminate { ShutdownMode::Leave } else { ShutdownMode::Immediate };
             }
-            () = agent.left() => return Stop::Leave,
+            () = agent.leave_requested() => return ShutdownMode::Leave,
         }
     }
 }
@@ -183,12 +187,12 @@ async fn second_signal() {
         return std::future::pending().await;
     };
     tokio::select! {
-        () = received(&mut interrupt) => {}
-        () = received(&mut terminate) => {}
+        () = recv_signal(&mut interrupt) => {}
+        () = recv_signal(&mut terminate) => {}
     }
 }
 
-async fn received(signal: &mut Signal) {
+async fn recv_signal(signal: &mut Signal) {
     if signal.recv().await.is_none() {
         std::future::pending::<()>().await;
     }

@@ -2,7 +2,7 @@
 //! requests.
 
 use agent::LogFeed;
-use log_lines::line_of;
+use log_lines::line_from_event;
 use tracing::{
     Event, Level, Metadata, Subscriber, level_filters::LevelFilter, subscriber::Interest,
 };
@@ -11,50 +11,50 @@ use tracing_subscriber::{
     layer::{Context, Filter},
 };
 
-use crate::noisy_crates::{QUIET, RAFT};
+use crate::noisy_crates::{RAFT_CRATE, WARN_ONLY_CRATES};
 
 /// A layer that publishes events to the log feed.
-pub(crate) struct Followers(pub(crate) LogFeed);
+pub(crate) struct MonitorLayer(pub(crate) LogFeed);
 
 /// A filter that follows the level currently requested by subscribers.
-pub(crate) struct Wanted(pub(crate) LogFeed);
+pub(crate) struct MonitorFilter(pub(crate) LogFeed);
 
-impl<S: Subscriber> Layer<S> for Followers {
+impl<S: Subscriber> Layer<S> for MonitorLayer {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
-        self.0.publish(line_of(event));
+        self.0.publish(line_from_event(event));
     }
 }
 
-impl<S> Filter<S> for Wanted {
+impl<S> Filter<S> for MonitorFilter {
     fn enabled(&self, metadata: &Metadata<'_>, _: &Context<'_, S>) -> bool {
-        is_wanted(metadata.target(), *metadata.level(), self.0.wanted())
+        is_enabled(metadata.target(), *metadata.level(), self.0.max_level())
     }
 
     fn callsite_enabled(&self, metadata: &'static Metadata<'static>) -> Interest {
         // The feed rebuilds the interest cache whenever subscribers are added or removed.
-        match is_wanted(metadata.target(), *metadata.level(), self.0.wanted()) {
+        match is_enabled(metadata.target(), *metadata.level(), self.0.max_level()) {
             true => Interest::sometimes(),
             false => Interest::never(),
         }
     }
 
     fn max_level_hint(&self) -> Option<LevelFilter> {
-        Some(self.0.wanted())
+        Some(self.0.max_level())
     }
 }
 
 /// Returns `true` if an event passes the requested level. Noisy libraries are capped as in the main
 /// log.
-fn is_wanted(target: &str, level: Level, wanted: LevelFilter) -> bool {
+fn is_enabled(target: &str, level: Level, requested: LevelFilter) -> bool {
     let name = target.split("::").next().unwrap_or(target);
-    let most = if name == RAFT {
+    let cap = if name == RAFT_CRATE {
         LevelFilter::ERROR
-    } else if QUIET.contains(&name) {
+    } else if WARN_ONLY_CRATES.contains(&name) {
         LevelFilter::WARN
     } else {
         LevelFilter::TRACE
     };
-    level <= wanted.min(most)
+    level <= requested.min(cap)
 }
 
 #[cfg(test)]
@@ -65,16 +65,16 @@ mod tests {
 
     #[test]
     fn caps_level_of_noisy_libraries() {
-        assert!(is_wanted("agent::dns", Level::DEBUG, LevelFilter::DEBUG));
-        assert!(!is_wanted("agent::dns", Level::DEBUG, LevelFilter::INFO));
-        assert!(!is_wanted("h2::client", Level::INFO, LevelFilter::TRACE));
-        assert!(!is_wanted("openraft", Level::WARN, LevelFilter::TRACE));
+        assert!(is_enabled("agent::dns", Level::DEBUG, LevelFilter::DEBUG));
+        assert!(!is_enabled("agent::dns", Level::DEBUG, LevelFilter::INFO));
+        assert!(!is_enabled("h2::client", Level::INFO, LevelFilter::TRACE));
+        assert!(!is_enabled("openraft", Level::WARN, LevelFilter::TRACE));
     }
 
     #[tokio::test]
     async fn subscribers_receive_events_with_fields() {
         let feed = LogFeed::default();
-        let layer = Followers(feed.clone()).with_filter(Wanted(feed.clone()));
+        let layer = MonitorLayer(feed.clone()).with_filter(MonitorFilter(feed.clone()));
         let _guard = tracing::subscriber::set_default(tracing_subscriber::registry().with(layer));
         tracing::info!("before anybody reads");
         let mut reader = feed.subscribe(Level::INFO);

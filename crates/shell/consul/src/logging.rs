@@ -4,8 +4,8 @@
 use std::io;
 
 use crate::{
-    log_monitor::{Followers, Wanted},
-    noisy_crates::{QUIET, RAFT},
+    log_monitor::{MonitorFilter, MonitorLayer},
+    noisy_crates::{RAFT_CRATE, WARN_ONLY_CRATES},
 };
 use agent::{LogFeed, LogFile};
 use config::{LogConfig, LogLevel};
@@ -25,13 +25,13 @@ pub(crate) struct LogError {
 
 /// Handle to the process's logger.
 #[derive(Debug)]
-pub(crate) struct Log {
+pub(crate) struct LogHandle {
     /// Event feed for `/v1/agent/monitor` subscribers.
     pub(crate) feed: LogFeed,
     filter: reload::Handle<Targets, Registry>,
 }
 
-impl Log {
+impl LogHandle {
     /// Sets the minimum level that is logged.
     pub(crate) fn set_level(&self, level: LogLevel) {
         // Fails only if the subscriber has been dropped.
@@ -43,7 +43,7 @@ impl Log {
 ///
 /// # Errors
 /// Fails if the log file cannot be opened.
-pub(crate) fn start(config: &LogConfig) -> Result<Log, LogError> {
+pub(crate) fn start(config: &LogConfig) -> Result<LogHandle, LogError> {
     let file = match &config.file {
         None => None,
         Some(file) => Some(
@@ -51,14 +51,14 @@ pub(crate) fn start(config: &LogConfig) -> Result<Log, LogError> {
                 .map_err(|cause| LogError { path: file.path.display().to_string(), cause })?,
         ),
     };
-    let mut places: Vec<Box<dyn io::Write + Send>> = vec![Box::new(io::stdout())];
-    places.extend(file.map(|file| Box::new(file) as Box<dyn io::Write + Send>));
-    let output = Output::new(config.json, places);
+    let mut writers: Vec<Box<dyn io::Write + Send>> = vec![Box::new(io::stdout())];
+    writers.extend(file.map(|file| Box::new(file) as Box<dyn io::Write + Send>));
+    let output = Output::new(config.json, writers);
     let (filter, handle) = reload::Layer::new(filter(config.level));
     let feed = LogFeed::default();
-    let followers = Followers(feed.clone()).with_filter(Wanted(feed.clone()));
-    tracing_subscriber::registry().with(output.with_filter(filter)).with(followers).init();
-    Ok(Log { feed, filter: handle })
+    let monitor = MonitorLayer(feed.clone()).with_filter(MonitorFilter(feed.clone()));
+    tracing_subscriber::registry().with(output.with_filter(filter)).with(monitor).init();
+    Ok(LogHandle { feed, filter: handle })
 }
 
 fn filter(level: LogLevel) -> Targets {
@@ -69,9 +69,9 @@ fn filter(level: LogLevel) -> Targets {
         LogLevel::Warn => LevelFilter::WARN,
         LogLevel::Error => LevelFilter::ERROR,
     };
-    let quiet = QUIET.map(|name| (name, level.min(LevelFilter::WARN)));
+    let quiet = WARN_ONLY_CRATES.map(|name| (name, level.min(LevelFilter::WARN)));
     Targets::new()
         .with_default(level)
         .with_targets(quiet)
-        .with_target(RAFT, level.min(LevelFilter::ERROR))
+        .with_target(RAFT_CRATE, level.min(LevelFilter::ERROR))
 }

@@ -25,31 +25,31 @@ use std::process::ExitCode;
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
-    let mut words = std::env::args_os();
-    let name = words.next().unwrap_or_default();
+    let mut args = std::env::args_os();
+    let name = args.next().unwrap_or_default();
     if name == agent::checks::LAUNCHER {
-        return exit_code(agent::checks::launch(words));
+        return exit_code(agent::checks::launch(args));
     }
     if name == cli::SUPERVISOR {
-        return exit_code(cli::supervise(words));
+        return exit_code(cli::supervise(args));
     }
     if name == profiles::OBSERVER {
-        return exit_code(profiles::observe(words));
+        return exit_code(profiles::observe(args));
     }
     let _failpoints = fail::has_failpoints().then(fail::FailScenario::setup);
     if let Some((revision, date)) = env!("BUILD_COMMIT").split_once(' ') {
         model::release::Build { revision, date }.install();
     }
-    signals::outlive_harmless();
+    signals::ignore_harmless();
     // This fails only if a provider is already installed, and none is yet.
     let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
-    let argv: Vec<String> = words.map(|word| word.to_string_lossy().into_owned()).collect();
+    let argv: Vec<String> = args.map(|arg| arg.to_string_lossy().into_owned()).collect();
     let code = match argv.split_first() {
         Some((command, rest)) if command == "agent" => agent_command::run(rest),
         _ => {
             // Each proxied connection uses two sockets.
             if argv.starts_with(&["connect".to_owned(), "proxy".to_owned()]) {
-                agent::allow_many_open_files();
+                agent::raise_open_file_limit();
             }
             cli::run(argv)
         }

@@ -16,7 +16,7 @@ use std::{
 use rustix::time::{ClockId, clock_gettime};
 
 /// Timeout for sending a notification.
-const PATIENCE: Duration = Duration::from_secs(1);
+const SEND_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Sends notifications to the service manager, if there is one.
 #[derive(Debug)]
@@ -24,53 +24,53 @@ pub(crate) struct ServiceManager {
     /// `NOTIFY_SOCKET`: a path, or `@` followed by the name of an abstract socket.
     socket: Option<OsString>,
     /// `true` once `READY=1` has been sent.
-    told: AtomicBool,
+    ready_sent: AtomicBool,
 }
 
 impl ServiceManager {
     /// Reads the socket address from `NOTIFY_SOCKET`.
-    pub(crate) fn find() -> Self {
-        Self::at(env::var_os("NOTIFY_SOCKET"))
+    pub(crate) fn from_env() -> Self {
+        Self::new(env::var_os("NOTIFY_SOCKET"))
     }
 
-    fn at(socket: Option<OsString>) -> Self {
+    fn new(socket: Option<OsString>) -> Self {
         let socket = socket.filter(|name| !name.is_empty());
-        Self { socket, told: AtomicBool::new(false) }
+        Self { socket, ready_sent: AtomicBool::new(false) }
     }
 
     /// Returns `true` if the process runs under a service manager.
-    pub(crate) const fn is_there(&self) -> bool {
+    pub(crate) const fn is_present(&self) -> bool {
         self.socket.is_some()
     }
 
     /// Reports that the agent is ready to serve.
     pub(crate) fn ready(&self) {
-        self.told.store(true, Ordering::Relaxed);
-        self.tell("READY=1");
+        self.ready_sent.store(true, Ordering::Relaxed);
+        self.notify("READY=1");
     }
 
     /// Reports the start of a configuration reload; [`Self::reloaded`] reports its end.
     pub(crate) fn reloading(&self) {
-        if self.told.load(Ordering::Relaxed) {
+        if self.ready_sent.load(Ordering::Relaxed) {
             let now = clock_gettime(ClockId::Monotonic);
             let micros = now.tv_sec * 1_000_000 + now.tv_nsec / 1_000;
-            self.tell(&format!("RELOADING=1\nMONOTONIC_USEC={micros}"));
+            self.notify(&format!("RELOADING=1\nMONOTONIC_USEC={micros}"));
         }
     }
 
     /// Reports the end of a reload. Does nothing if the agent has not become ready yet.
     pub(crate) fn reloaded(&self) {
-        if self.told.load(Ordering::Relaxed) {
-            self.tell("READY=1");
+        if self.ready_sent.load(Ordering::Relaxed) {
+            self.notify("READY=1");
         }
     }
 
     /// Reports that the agent is shutting down.
     pub(crate) fn stopping(&self) {
-        self.tell("STOPPING=1");
+        self.notify("STOPPING=1");
     }
 
-    fn tell(&self, state: &str) {
+    fn notify(&self, state: &str) {
         let Some(socket) = &self.socket else { return };
         if let Err(error) = send(socket, state) {
             tracing::warn!(%error, socket = %socket.display(), "cannot reach the service manager at NOTIFY_SOCKET");
@@ -81,7 +81,7 @@ impl ServiceManager {
 /// Sends one notification datagram.
 fn send(socket: &OsStr, message: &str) -> io::Result<()> {
     let sender = UnixDatagram::unbound()?;
-    sender.set_write_timeout(Some(PATIENCE))?;
+    sender.set_write_timeout(Some(SEND_TIMEOUT))?;
     sender.send_to_addr(message.as_bytes(), &address(socket)?).map(drop)
 }
 
@@ -97,13 +97,13 @@ fn address(socket: &OsStr) -> io::Result<SocketAddr> {
 mod tests {
     use super::*;
 
-    /// Runs `say` and returns the notifications that it sent.
-    fn heard(
+    /// Runs `action` and returns the notifications that it sent.
+    fn collect_notifications(
         listener: &UnixDatagram,
         socket: &OsStr,
-        say: impl Fn(&ServiceManager),
+        action: impl Fn(&ServiceManager),
     ) -> Vec<String> {
-        say(&ServiceManager::at(Some(socket.to_owned())));
+        action(&ServiceManager::new(Some(socket.to_owned())));
         listener.set_nonblocking(true).unwrap();
         let mut buffer = [0; 200];
         let next = || listener.recv(&mut buffer).ok().map(|size| buffer[..size].to_vec());
@@ -112,21 +112,24 @@ mod tests {
 
     #[test]
     fn reports_reload_with_timestamp_only_after_ready() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("notify");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("notify");
         let listener = UnixDatagram::bind(&path).unwrap();
         let reload = |manager: &ServiceManager| {
             manager.reloading();
             manager.reloaded();
         };
-        assert_eq!(heard(&listener, path.as_os_str(), reload), [""; 0]);
-        let all = heard(&listener, path.as_os_str(), |manager| {
+        assert_eq!(collect_notifications(&listener, path.as_os_str(), reload), [""; 0]);
+        let messages = collect_notifications(&listener, path.as_os_str(), |manager| {
             manager.ready();
             reload(manager);
             manager.stopping();
         });
-        assert_eq!((&*all[0], &*all[2], &*all[3]), ("READY=1", "READY=1", "STOPPING=1"));
-        let micros = all[1].strip_prefix("RELOADING=1\nMONOTONIC_USEC=").unwrap();
+        assert_eq!(
+            (&*messages[0], &*messages[2], &*messages[3]),
+            ("READY=1", "READY=1", "STOPPING=1")
+        );
+        let micros = messages[1].strip_prefix("RELOADING=1\nMONOTONIC_USEC=").unwrap();
         assert!(micros.parse::<u64>().unwrap() > 0);
     }
 
@@ -138,13 +141,13 @@ mod tests {
             <SocketAddr as std::os::linux::net::SocketAddrExt>::from_abstract_name(&name).unwrap();
         let listener = UnixDatagram::bind_addr(&address).unwrap();
         let socket = OsString::from(format!("@{name}"));
-        assert_eq!(heard(&listener, &socket, ServiceManager::ready), ["READY=1"]);
+        assert_eq!(collect_notifications(&listener, &socket, ServiceManager::ready), ["READY=1"]);
     }
 
     #[test]
     fn tolerates_missing_notify_socket() {
-        ServiceManager::at(None).ready();
-        ServiceManager::at(Some("".into())).stopping();
+        ServiceManager::new(None).ready();
+        ServiceManager::new(Some("".into())).stopping();
         assert!(send(OsStr::new("/no/such/socket"), "READY=1").is_err());
     }
 }

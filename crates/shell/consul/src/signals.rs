@@ -10,11 +10,12 @@ use signal_hook::{
 /// Go programs survive these signals, so operators may send them to any `consul` process. SIGUSR1
 /// makes an agent dump its metrics. With SIGXFSZ handled, exceeding the file size limit becomes a
 /// reportable error.
-const HARMLESS: [i32; 8] = [SIGUSR1, SIGUSR2, SIGALRM, SIGVTALRM, SIGPROF, SIGIO, SIGXCPU, SIGXFSZ];
+const HARMLESS_SIGNALS: [i32; 8] =
+    [SIGUSR1, SIGUSR2, SIGALRM, SIGVTALRM, SIGPROF, SIGIO, SIGXCPU, SIGXFSZ];
 
 /// Installs no-op handlers for the harmless signals. Child processes are unaffected.
-pub(crate) fn outlive_harmless() {
-    for signal in HARMLESS {
+pub(crate) fn ignore_harmless() {
+    for signal in HARMLESS_SIGNALS {
         // The flag is never read; only the handler matters. If registration fails, the default
         // action remains.
         let _ = flag::register(signal, Arc::new(AtomicBool::new(false)));

@@ -10,7 +10,7 @@ use hyper::body::Body;
 use crate::{
     live_views::Views,
     request::{body_budget::BodyBudgets, read_options::WaitLimits},
-    response::{cached::Questions, gzip, reply::ReplyBody},
+    response::{cached::CachedQueries, gzip, reply::ReplyBody},
 };
 
 /// The HTTP API of one agent. Clones share their state.
@@ -22,8 +22,8 @@ pub struct HttpApi {
 #[derive(Debug)]
 struct Shared {
     agent: Agent,
-    waits: WaitLimits,
-    questions: Questions,
+    wait_limits: WaitLimits,
+    cached_queries: CachedQueries,
     views: Views,
     body_budgets: BodyBudgets,
     response_headers: Vec<(HeaderName, HeaderValue)>,
@@ -32,33 +32,33 @@ struct Shared {
 impl HttpApi {
     /// Creates the API for a plaintext listener. Blocking queries fail once the agent stops.
     pub fn new(agent: Agent) -> Self {
-        Self::over("http", agent)
+        Self::with_scheme("http", agent)
     }
 
     /// Like [`Self::new`], for a TLS listener.
     pub fn over_tls(agent: Agent) -> Self {
-        Self::over("https", agent)
+        Self::with_scheme("https", agent)
     }
 
-    fn over(scheme: &'static str, agent: Agent) -> Self {
+    fn with_scheme(scheme: &'static str, agent: Agent) -> Self {
         let config = agent.config();
-        let waits = WaitLimits {
+        let wait_limits = WaitLimits {
             default: config.default_query_time,
-            longest: config.max_query_time,
+            max: config.max_query_time,
             use_cache: config.http_use_cache,
         };
-        let translates =
+        let translate_header =
             config.translate_wan_addrs.then_some(("x-consul-translate-addresses", "true"));
-        let typed = config.response_headers.iter().map(|(name, value)| (&**name, &**value));
-        let response_headers = translates
+        let configured = config.response_headers.iter().map(|(name, value)| (&**name, &**value));
+        let response_headers = translate_header
             .into_iter()
-            .chain(typed)
-            .filter_map(|(name, value)| header(name, value))
+            .chain(configured)
+            .filter_map(|(name, value)| parse_header(name, value))
             .collect();
         Self {
             shared: Arc::new(Shared {
-                waits,
-                questions: Questions::default(),
+                wait_limits,
+                cached_queries: CachedQueries::default(),
                 views: Views::new(scheme),
                 body_budgets: BodyBudgets::default(),
                 response_headers,
@@ -71,7 +71,7 @@ impl HttpApi {
     ///
     /// The future is kept small because a blocking query holds it for minutes: it retains only the
     /// parts of the request that the response needs.
-    pub fn answer<B>(
+    pub fn respond<B>(
         &self,
         request: Request<B>,
     ) -> impl Future<Output = Response<ReplyBody>> + Send + use<B>
@@ -89,7 +89,7 @@ impl HttpApi {
             // The query string is omitted because it may contain a token.
             tracing::debug!(%method, path, status = reply.status.as_u16(), "request finished");
             if let Some(mut audited) = audited {
-                audited.end(reply.status.as_u16());
+                audited.set_status(reply.status.as_u16());
             }
             for (name, value) in &api.shared.response_headers {
                 reply.headers.insert(name, value.clone());
@@ -109,18 +109,18 @@ impl HttpApi {
 
     /// Returns `true` if `Access-Control-Allow-Origin` is configured, which permits cross-origin
     /// requests.
-    pub(crate) fn welcomes_other_sites(&self) -> bool {
+    pub(crate) fn allows_cross_origin(&self) -> bool {
         let mut headers = self.shared.response_headers.iter();
         headers.any(|(name, _)| name == http::header::ACCESS_CONTROL_ALLOW_ORIGIN)
     }
 
-    pub(crate) fn waits(&self) -> WaitLimits {
-        self.shared.waits
+    pub(crate) fn wait_limits(&self) -> WaitLimits {
+        self.shared.wait_limits
     }
 
     /// Returns the record of recent `?cached` queries.
-    pub(crate) fn questions(&self) -> &Questions {
-        &self.shared.questions
+    pub(crate) fn cached_queries(&self) -> &CachedQueries {
+        &self.shared.cached_queries
     }
 
     /// Returns the live views of open UI pages.
@@ -141,11 +141,14 @@ impl HttpApi {
 
 /// Parses an entry of `http_config.response_headers`. Logs a warning and returns `None` if it is
 /// invalid.
-fn header(name: &str, value: &str) -> Option<(HeaderName, HeaderValue)> {
+fn parse_header(name: &str, value: &str) -> Option<(HeaderName, HeaderValue)> {
     match (name.parse(), value.parse()) {
         (Ok(name), Ok(value)) => Some((name, value)),
         _ => {
-            tracing::warn!(header = name, "ignoring invalid header in http_config.response_headers");
+            tracing::warn!(
+                header = name,
+                "ignoring invalid header in http_config.response_headers"
+            );
             None
         }
     }

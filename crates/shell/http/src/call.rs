@@ -8,7 +8,7 @@ pub(crate) mod read;
 
 use std::{borrow::Cow, net::IpAddr, sync::Arc};
 
-use agent::Act;
+use agent::AgentAction;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, Method};
 use model::{Caller, Str, Tenancy};
@@ -19,12 +19,12 @@ use syntax::{decoder::Fields, strconv::parse_bool};
 
 use crate::{
     api::HttpApi,
-    error::Failure,
+    error::HttpError,
     request::{
-        body::{self, BodyError, Received},
+        body::{self, BodyError, ReceivedBody},
         read_options::require_datacenter,
         scope::ScopeResolver,
-        tenancy::Asked,
+        tenancy::RequestedTenancy,
         upload::Upload,
     },
     response::{
@@ -39,20 +39,20 @@ pub(crate) struct Call {
     pub(crate) api: HttpApi,
     pub(crate) method: Method,
     /// The decoded path suffix after the endpoint's path.
-    pub(crate) rest: String,
+    pub(crate) path_suffix: String,
     /// The redirect target if the path has empty, `.` or `..` segments. Only KV requests reach a
     /// handler with such a path.
-    pub(crate) clean: Option<String>,
+    pub(crate) redirect_to: Option<String>,
     pub(crate) params: Params,
     /// The partition and namespace given in the query string and headers.
-    pub(crate) asked: Asked,
+    pub(crate) requested_tenancy: RequestedTenancy,
     pub(crate) headers: HeaderMap,
     /// The remote IP address of the connection, if any.
     pub(crate) address: Option<IpAddr>,
     /// The client and its ACL token.
     pub(crate) caller: Caller,
     /// The buffered body; empty for methods without one.
-    pub(crate) body: Received,
+    pub(crate) body: ReceivedBody,
     /// The streaming body, used instead of `body` by endpoints that accept a snapshot archive.
     pub(crate) upload: Option<Box<Upload>>,
 }
@@ -63,12 +63,12 @@ impl Call {
     }
 
     /// Checks that the caller has permission for an agent-local action.
-    pub(crate) fn permit(&self, act: Act<'_>) -> Result<(), Failure> {
-        Ok(self.api.agent().permit(&self.caller, act)?)
+    pub(crate) fn authorize(&self, act: AgentAction<'_>) -> Result<(), HttpError> {
+        Ok(self.api.agent().authorize(&self.caller, act)?)
     }
 
     /// Resolves the caller's token to its ACL identity.
-    pub(crate) fn identity(&self) -> Result<Arc<Identity>, Failure> {
+    pub(crate) fn identity(&self) -> Result<Arc<Identity>, HttpError> {
         Ok(self.cluster().identify(&self.caller)?)
     }
 
@@ -78,8 +78,8 @@ impl Call {
     }
 
     /// Runs an operation on the leader on behalf of the caller.
-    pub(crate) async fn operate<O: Operate>(&self, wanted: O) -> Result<O::Outcome, RpcError> {
-        self.cluster().operate(&self.caller, wanted).await
+    pub(crate) async fn operate<O: Operate>(&self, operation: O) -> Result<O::Outcome, RpcError> {
+        self.cluster().operate(&self.caller, operation).await
     }
 
     pub(crate) fn datacenter(&self) -> &Str {
@@ -95,44 +95,47 @@ impl Call {
     pub(crate) fn scope(&self) -> ScopeResolver<'_> {
         ScopeResolver {
             agent: self.api.agent(),
-            asked: &self.asked,
+            requested: &self.requested_tenancy,
             peer: self.peer(),
             is_read: self.method == Method::GET,
         }
     }
 
     /// Shorthand for [`ScopeResolver::partition`].
-    pub(crate) fn partition(&self) -> Result<Str, Failure> {
+    pub(crate) fn partition(&self) -> Result<Str, HttpError> {
         self.scope().partition()
     }
 
     /// Shorthand for [`ScopeResolver::tenancy`].
-    pub(crate) fn tenancy(&self) -> Result<Tenancy, Failure> {
+    pub(crate) fn tenancy(&self) -> Result<Tenancy, HttpError> {
         self.scope().tenancy()
     }
 
     /// Returns the path suffix, or a 400 error with the message `missing` if it is empty.
-    pub(crate) fn named(&self, missing: &str) -> Result<Str, Failure> {
-        if self.rest.is_empty() {
-            Err(Failure::bad_request(missing))
+    pub(crate) fn required_suffix(&self, missing: &str) -> Result<Str, HttpError> {
+        if self.path_suffix.is_empty() {
+            Err(HttpError::bad_request(missing))
         } else {
-            Ok(self.rest.as_str().into())
+            Ok(self.path_suffix.as_str().into())
         }
     }
 
     /// Rejects a write or other non-blocking request that addresses another datacenter.
-    pub(crate) fn require_datacenter(&self) -> Result<(), Failure> {
+    pub(crate) fn require_datacenter(&self) -> Result<(), HttpError> {
         require_datacenter(&self.params, self.datacenter())
     }
 
     /// Returns a 200 response with `value` as JSON, honouring `?pretty`.
-    pub(crate) fn json<T: Serialize + ?Sized>(&self, value: &T) -> Result<Reply, Failure> {
-        Ok(Reply::encoded(self.printed(value)?.into()))
+    pub(crate) fn json<T: Serialize + ?Sized>(&self, value: &T) -> Result<Reply, HttpError> {
+        Ok(Reply::encoded(self.serialize_json(value)?.into()))
     }
 
     /// Serializes the body for [`Self::json`].
-    pub(crate) fn printed<T: Serialize + ?Sized>(&self, value: &T) -> Result<Vec<u8>, Failure> {
-        reply::printed(value, Layout::of(self.params.has("pretty"), self.is_indented()))
+    pub(crate) fn serialize_json<T: Serialize + ?Sized>(
+        &self,
+        value: &T,
+    ) -> Result<Vec<u8>, HttpError> {
+        reply::serialize(value, Layout::new(self.params.has("pretty"), self.is_indented()))
     }
 
     /// Returns `true` if all JSON responses are indented, as in dev mode.
@@ -141,10 +144,10 @@ impl Call {
     }
 
     /// Returns the complete body, or the 413 error of JSON endpoints.
-    pub(crate) fn bytes(&self) -> Result<&Bytes, Failure> {
+    pub(crate) fn bytes(&self) -> Result<&Bytes, HttpError> {
         match &self.body {
-            Received::Whole(bytes) => Ok(bytes),
-            Received::TooLarge { size, limit } => Err(Failure::new(
+            ReceivedBody::Complete(bytes) => Ok(bytes),
+            ReceivedBody::TooLarge { size, limit } => Err(HttpError::new(
                 http::StatusCode::PAYLOAD_TOO_LARGE,
                 format!("Request body({size} bytes) too large, max size: {limit} bytes."),
             )),
@@ -156,32 +159,32 @@ impl Call {
         &self,
         prefix: &str,
         read: impl FnOnce(&mut Fields<'_, '_>) -> T,
-    ) -> Result<T, Failure> {
-        let undecodable = |error: BodyError| Failure::undecodable(prefix, &error);
-        body::decode(self.bytes()?, read).map_err(undecodable)
+    ) -> Result<T, HttpError> {
+        let decode_error = |error: BodyError| HttpError::undecodable(prefix, &error);
+        body::decode(self.bytes()?, read).map_err(decode_error)
     }
 
     /// Parses an optional numeric parameter. An invalid value yields 500, as in Consul.
-    pub(crate) fn number(&self, name: &str) -> Result<Option<u64>, Failure> {
+    pub(crate) fn number_param(&self, name: &str) -> Result<Option<u64>, HttpError> {
         if !self.params.has(name) {
             return Ok(None);
         }
         let text = self.params.get(name);
-        let failed = |_| Failure::internal(format!("invalid ?{name}={text}: expected a number"));
+        let failed = |_| HttpError::internal(format!("invalid ?{name}={text}: expected a number"));
         text.parse().map(Some).map_err(failed)
     }
 
     /// Parses a boolean parameter, which is `true` if present without a value.
-    pub(crate) fn flag(&self, name: &str) -> Result<bool, Failure> {
+    pub(crate) fn flag(&self, name: &str) -> Result<bool, HttpError> {
         if self.params.get(name).is_empty() {
             return Ok(self.params.has(name));
         }
-        let invalid = || Failure::bad_request(format!("Invalid value for ?{name}"));
-        self.switch(name).ok_or_else(invalid)
+        let invalid = || HttpError::bad_request(format!("Invalid value for ?{name}"));
+        self.bool_param(name).ok_or_else(invalid)
     }
 
     /// Parses a parameter like Go's `strconv.ParseBool`.
-    pub(crate) fn switch(&self, name: &str) -> Option<bool> {
+    pub(crate) fn bool_param(&self, name: &str) -> Option<bool> {
         parse_bool(self.params.get(name))
     }
 

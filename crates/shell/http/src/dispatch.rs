@@ -22,22 +22,22 @@ use self::audit::ClientAddress;
 use crate::{
     api::HttpApi,
     call::Call,
-    endpoint::{Answering, Endpoint, Found, Takes, UNKNOWN},
-    error::Failure,
+    endpoint::{BodyType, Endpoint, HandlerFuture, RouteMatch, UNKNOWN_ENDPOINT},
+    error::HttpError,
     request::{
-        body::{MAX_JSON, Received, receive},
-        tenancy::Asked,
+        body::{MAX_JSON, ReceivedBody, receive},
+        tenancy::RequestedTenancy,
         token,
         upload::Upload,
     },
     response::reply::Reply,
-    routes::{TABLE, debug, root::UI_OFF},
-    uri::{path, percent::unescaped_names, query::Params},
+    routes::{TABLE, debug, root::UI_DISABLED},
+    uri::{path, percent::decode_unreserved, query::Params},
     web,
 };
 
-const POLICY: &str = "x-consul-default-acl-policy";
-const UNKNOWN_OUTSIDE: &str =
+const DEFAULT_POLICY_HEADER: &str = "x-consul-default-acl-policy";
+const UNKNOWN_NON_API_PATH: &str =
     "Invalid URL path: if attempting to use the HTTP API, ensure the path starts with '/v1/'\n";
 
 /// The outcome of routing a request.
@@ -47,7 +47,7 @@ pub(crate) enum Dispatched {
     /// The web UI is rendering a page.
     Page(Pin<Box<dyn Future<Output = Reply> + Send>>),
     /// An endpoint's handler is running.
-    Working { endpoint: &'static Endpoint, method: Method, began: Instant, work: Answering },
+    Running { endpoint: &'static Endpoint, method: Method, started: Instant, future: HandlerFuture },
 }
 
 impl Dispatched {
@@ -55,25 +55,29 @@ impl Dispatched {
     pub(crate) async fn reply(self, api: &HttpApi) -> Reply {
         match self {
             Self::Done(reply) => reply,
-            Self::Page(work) => work.await,
-            Self::Working { endpoint, method, began, work } => {
-                let done = work.await;
+            Self::Page(future) => future.await,
+            Self::Running { endpoint, method, started, future } => {
+                let result = future.await;
                 let methods = endpoint.methods.iter();
-                let method = methods.copied().find(|one| *one == method.as_str()).unwrap_or("");
-                let series = Series::of_request(method, endpoint.path);
-                let took = began.elapsed();
-                api.agent().metrics().measure(series, took);
-                debug::trace_request(method, endpoint.path, took);
-                with_policy(api, done.unwrap_or_else(Reply::from))
+                let method =
+                    methods.copied().find(|allowed| *allowed == method.as_str()).unwrap_or("");
+                let series = Series::http_request(method, endpoint.path);
+                let elapsed = started.elapsed();
+                api.agent().metrics().measure(series, elapsed);
+                debug::trace_request(method, endpoint.path, elapsed);
+                with_default_policy(api, result.unwrap_or_else(Reply::from))
             }
         }
     }
 }
 
 /// Adds the `X-Consul-Default-ACL-Policy` header, even if ACLs are disabled.
-fn with_policy(api: &HttpApi, reply: Reply) -> Reply {
-    let policy = api.agent().first_config().acl.default_policy;
-    reply.with_header(POLICY, if policy == DefaultPolicy::Allow { "allow" } else { "deny" })
+fn with_default_policy(api: &HttpApi, reply: Reply) -> Reply {
+    let policy = api.agent().startup_config().acl.default_policy;
+    reply.with_header(
+        DEFAULT_POLICY_HEADER,
+        if policy == DefaultPolicy::Allow { "allow" } else { "deny" },
+    )
 }
 
 impl HttpApi {
@@ -84,69 +88,77 @@ impl HttpApi {
         B::Error: std::fmt::Display,
     {
         let (parts, body) = request.into_parts();
-        if let Some(page) = web::visit(self, &parts) {
+        if let Some(page) = web::ui_request(self, &parts) {
             return Dispatched::Page(Box::pin(page.reply()));
         }
-        let raw = &*unescaped_names(parts.uri.path());
+        let raw = &*decode_unreserved(parts.uri.path());
         let found = TABLE.find(raw);
-        let clean = path::cleaned(raw).map(|clean| location(&clean, &parts));
-        if let Some(clean) = &clean
-            && !matches!(found, Found::Endpoint(Endpoint { takes: Takes::Value, .. }, _))
+        let redirect_to = path::cleaned(raw).map(|redirect_to| location(&redirect_to, &parts));
+        if let Some(redirect_to) = &redirect_to
+            && !matches!(
+                found,
+                RouteMatch::Endpoint(Endpoint { body_type: BodyType::Value, .. }, _)
+            )
         {
-            return Dispatched::Done(Reply::moved(clean));
+            return Dispatched::Done(Reply::redirect(redirect_to));
         }
-        let (endpoint, rest) = match found {
-            Found::Endpoint(endpoint, rest) => (endpoint, rest.to_owned()),
-            Found::Slash(path) => return Dispatched::Done(Reply::moved(&location(path, &parts))),
-            Found::Nothing => {
+        let (endpoint, path_suffix) = match found {
+            RouteMatch::Endpoint(endpoint, path_suffix) => (endpoint, path_suffix.to_owned()),
+            RouteMatch::MissingSlash(path) => {
+                return Dispatched::Done(Reply::redirect(&location(path, &parts)));
+            }
+            RouteMatch::NotFound => {
                 let text = match raw {
-                    _ if raw.contains("/v1/") => UNKNOWN,
-                    _ if web::is_address(self, raw) => UI_OFF,
-                    _ => UNKNOWN_OUTSIDE,
+                    _ if raw.contains("/v1/") => UNKNOWN_ENDPOINT,
+                    _ if web::is_ui_path(self, raw) => UI_DISABLED,
+                    _ => UNKNOWN_NON_API_PATH,
                 };
-                return Dispatched::Done(Failure::not_found(text).into());
+                return Dispatched::Done(HttpError::not_found(text).into());
             }
         };
-        let allow = || endpoint.allow();
+        let allow = || endpoint.allow_header();
         if parts.method == Method::OPTIONS {
-            return Dispatched::Done(with_policy(
+            return Dispatched::Done(with_default_policy(
                 self,
-                Reply::done().with_header("allow", &allow()),
+                Reply::empty_ok().with_header("allow", &allow()),
             ));
         }
         if !endpoint.allows(&parts.method) {
             let text = format!("method {} not allowed", parts.method);
-            let refusal = Reply::from(Failure::new(StatusCode::METHOD_NOT_ALLOWED, text));
-            return Dispatched::Done(with_policy(self, refusal.with_header("allow", &allow())));
+            let rejection = Reply::from(HttpError::new(StatusCode::METHOD_NOT_ALLOWED, text));
+            return Dispatched::Done(with_default_policy(
+                self,
+                rejection.with_header("allow", &allow()),
+            ));
         }
-        if !self.welcomes_other_sites()
-            && let Err(refusal) = csrf::refuse_writes(&parts)
+        if !self.allows_cross_origin()
+            && let Err(rejection) = csrf::reject_cross_site_writes(&parts)
         {
-            return Dispatched::Done(with_policy(self, refusal.into()));
+            return Dispatched::Done(with_default_policy(self, rejection.into()));
         }
-        let (method, began) = (parts.method.clone(), Instant::now());
-        let work = self
-            .handle(endpoint, &rest, clean, parts, body)
+        let (method, started) = (parts.method.clone(), Instant::now());
+        let future = self
+            .handle(endpoint, &path_suffix, redirect_to, parts, body)
             .unwrap_or_else(|failure| Box::pin(std::future::ready(Err(failure))));
-        Dispatched::Working { endpoint, method, began, work }
+        Dispatched::Running { endpoint, method, started, future }
     }
 
     fn handle<B>(
         &self,
         endpoint: &'static Endpoint,
-        rest: &str,
-        clean: Option<String>,
+        path_suffix: &str,
+        redirect_to: Option<String>,
         parts: Parts,
         body: B,
-    ) -> Result<Answering, Failure>
+    ) -> Result<HandlerFuture, HttpError>
     where
         B: Body<Data = Bytes> + Unpin + Send + 'static,
         B::Error: std::fmt::Display,
     {
-        self.limit_rate(endpoint, &parts.method, rest)?;
-        let rest = path::rest(rest)?;
+        self.limit_rate(endpoint, &parts.method, path_suffix)?;
+        let path_suffix = path::decode_suffix(path_suffix)?;
         let params = Params::parse(parts.uri.query().unwrap_or_default())?;
-        let asked = Asked::of(&params, &parts.headers)?;
+        let requested_tenancy = RequestedTenancy::parse(&params, &parts.headers)?;
         let token = token::find(&params, &parts.headers).map(|token| {
             if token.in_query {
                 tracing::warn!(
@@ -158,23 +170,23 @@ impl HttpApi {
         });
         let cluster = self.agent().cluster();
         let caller = match cluster.has_access_control() {
-            true => self.agent().own_tokens().caller(token),
+            true => self.agent().agent_tokens().caller(token),
             false => Caller::Client(token),
         };
-        if cluster.has_access_control() && !endpoint.is_open {
+        if cluster.has_access_control() && !endpoint.skips_token_check {
             cluster.identify(&caller)?;
         }
         let mut call = Call {
             api: self.clone(),
             method: parts.method,
-            rest,
-            clean,
+            path_suffix,
+            redirect_to,
             params,
-            asked,
+            requested_tenancy,
             headers: parts.headers,
             address: parts.extensions.get::<ClientAddress>().map(|client| client.0.ip()),
             caller,
-            body: Received::Whole(Bytes::new()),
+            body: ReceivedBody::Complete(Bytes::new()),
             upload: None,
         };
         if call.method == Method::GET {
@@ -185,8 +197,10 @@ impl HttpApi {
             return Ok((endpoint.handler)(call));
         };
         Ok(Box::pin(async move {
-            let announced = body.size_hint().upper().and_then(|size| usize::try_from(size).ok());
-            let admit = large_body::admit(&call, endpoint.takes, announced.unwrap_or(limit));
+            let content_length =
+                body.size_hint().upper().and_then(|size| usize::try_from(size).ok());
+            let admit =
+                large_body::admit(&call, endpoint.body_type, content_length.unwrap_or(limit));
             call.body = receive(body, limit, admit).await?;
             (endpoint.handler)(call).await
         }))
@@ -195,11 +209,11 @@ impl HttpApi {
     /// Maximum size of a body that is read into memory. `None` if the handler streams it.
     fn body_limit(&self, endpoint: &Endpoint) -> Option<usize> {
         let limits = &self.agent().config().limits;
-        let limit = match endpoint.takes {
-            Takes::Object => return Some(MAX_JSON),
-            Takes::Archive => return None,
-            Takes::Value => limits.kv_max_value_size,
-            Takes::Transaction => limits.txn_max_req_len,
+        let limit = match endpoint.body_type {
+            BodyType::Object => return Some(MAX_JSON),
+            BodyType::Archive => return None,
+            BodyType::Value => limits.kv_max_value_size,
+            BodyType::Transaction => limits.txn_max_req_len,
         };
         Some(usize::try_from(limit).unwrap_or(usize::MAX))
     }

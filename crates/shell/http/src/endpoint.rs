@@ -4,13 +4,13 @@ use std::{collections::HashMap, future::Future, pin::Pin};
 
 use http::Method;
 
-use crate::{call::Call, error::Failure, response::reply::Reply};
+use crate::{call::Call, error::HttpError, response::reply::Reply};
 
 /// The 404 message for an unknown path under `/v1/`.
-pub(crate) const UNKNOWN: &str = "Invalid URL path: not a recognized HTTP API endpoint\n";
+pub(crate) const UNKNOWN_ENDPOINT: &str = "Invalid URL path: not a recognized HTTP API endpoint\n";
 
 /// The future returned by a handler.
-pub(crate) type Answering = Pin<Box<dyn Future<Output = Result<Reply, Failure>> + Send>>;
+pub(crate) type HandlerFuture = Pin<Box<dyn Future<Output = Result<Reply, HttpError>> + Send>>;
 
 /// A route: its path, methods and handler.
 pub(crate) struct Endpoint {
@@ -18,16 +18,16 @@ pub(crate) struct Endpoint {
     pub(crate) path: &'static str,
     /// In the order of Consul's `Allow` header.
     pub(crate) methods: &'static [&'static str],
-    pub(crate) takes: Takes,
+    pub(crate) body_type: BodyType,
     /// Skips the up-front token check, because the endpoint is public or authenticates the caller
     /// itself.
-    pub(crate) is_open: bool,
-    pub(crate) handler: fn(Call) -> Answering,
+    pub(crate) skips_token_check: bool,
+    pub(crate) handler: fn(Call) -> HandlerFuture,
 }
 
 /// The kind of request body, which determines its size limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Takes {
+pub(crate) enum BodyType {
     /// One JSON object, or nothing.
     Object,
     /// A KV value.
@@ -39,45 +39,45 @@ pub(crate) enum Takes {
 }
 
 /// The result of a path lookup.
-pub(crate) enum Found<'p> {
+pub(crate) enum RouteMatch<'p> {
     /// An endpoint and the path suffix after its prefix.
     Endpoint(&'static Endpoint, &'p str),
     /// The path lacks only the trailing `/` of this prefix endpoint.
-    Slash(&'static str),
-    Nothing,
+    MissingSlash(&'static str),
+    NotFound,
 }
 
 /// Endpoints indexed by path.
-pub(crate) struct Table {
+pub(crate) struct RouteTable {
     by_path: HashMap<&'static str, &'static Endpoint>,
     /// Length of the longest path.
-    longest: usize,
+    max_path_len: usize,
 }
 
-impl Table {
+impl RouteTable {
     pub(crate) fn new(endpoints: &'static [Endpoint]) -> Self {
         Self {
             by_path: endpoints.iter().map(|endpoint| (endpoint.path, endpoint)).collect(),
-            longest: endpoints.iter().map(|endpoint| endpoint.path.len()).max().unwrap_or(0),
+            max_path_len: endpoints.iter().map(|endpoint| endpoint.path.len()).max().unwrap_or(0),
         }
     }
 
     /// Finds the endpoint by exact match, or else by longest prefix.
-    pub(crate) fn find<'p>(&self, path: &'p str) -> Found<'p> {
+    pub(crate) fn find<'p>(&self, path: &'p str) -> RouteMatch<'p> {
         if let Some(endpoint) = self.by_path.get(path) {
-            return Found::Endpoint(endpoint, "");
+            return RouteMatch::Endpoint(endpoint, "");
         }
         // "/" is not a prefix match. Untrusted paths may have thousands of slashes, so bound the
         // search.
         let ends = path.match_indices('/').map(|(at, _)| at + 1).skip_while(|end| *end == 1);
-        let ends: Vec<usize> = ends.take_while(|end| *end <= self.longest).collect();
-        for (above, rest) in ends.into_iter().rev().map(|end| path.split_at(end)) {
-            if let Some(endpoint) = self.by_path.get(above) {
-                return Found::Endpoint(endpoint, rest);
+        let ends: Vec<usize> = ends.take_while(|end| *end <= self.max_path_len).collect();
+        for (prefix, rest) in ends.into_iter().rev().map(|end| path.split_at(end)) {
+            if let Some(endpoint) = self.by_path.get(prefix) {
+                return RouteMatch::Endpoint(endpoint, rest);
             }
         }
-        let below = self.by_path.get(&*format!("{path}/")).filter(|_| !path.is_empty());
-        below.map_or(Found::Nothing, |endpoint| Found::Slash(endpoint.path))
+        let with_slash = self.by_path.get(&*format!("{path}/")).filter(|_| !path.is_empty());
+        with_slash.map_or(RouteMatch::NotFound, |endpoint| RouteMatch::MissingSlash(endpoint.path))
     }
 }
 
@@ -87,7 +87,7 @@ impl Endpoint {
     }
 
     /// Returns the value of the `Allow` header.
-    pub(crate) fn allow(&self) -> String {
+    pub(crate) fn allow_header(&self) -> String {
         format!("OPTIONS,{}", self.methods.join(","))
     }
 }
@@ -97,40 +97,40 @@ mod tests {
     use super::*;
     use crate::routes::{ENDPOINTS, TABLE};
 
-    fn found(path: &str) -> String {
+    fn lookup(path: &str) -> String {
         match TABLE.find(path) {
-            Found::Endpoint(endpoint, rest) => format!("{} + {rest}", endpoint.path),
-            Found::Slash(path) => format!("to {path}"),
-            Found::Nothing => "nothing".to_owned(),
+            RouteMatch::Endpoint(endpoint, rest) => format!("{} + {rest}", endpoint.path),
+            RouteMatch::MissingSlash(path) => format!("to {path}"),
+            RouteMatch::NotFound => "nothing".to_owned(),
         }
     }
 
     #[test]
     fn longest_prefix_wins() {
-        assert_eq!(found("/v1/peering/token"), "/v1/peering/token + ");
-        assert_eq!(found("/v1/peering/tokens"), "/v1/peering/ + tokens");
-        assert_eq!(found("/v1/peering/"), "/v1/peering/ + ");
-        assert_eq!(found("/v1/kv//a/%2F"), "/v1/kv/ + /a/%2F");
-        assert_eq!(found("/v1/config"), "/v1/config + ");
-        assert_eq!(found("/v1/kv"), "to /v1/kv/");
-        assert_eq!(found("/v1/nosuch"), "nothing");
-        assert_eq!((found("/"), found("")), ("/ + ".to_owned(), "nothing".to_owned()));
+        assert_eq!(lookup("/v1/peering/token"), "/v1/peering/token + ");
+        assert_eq!(lookup("/v1/peering/tokens"), "/v1/peering/ + tokens");
+        assert_eq!(lookup("/v1/peering/"), "/v1/peering/ + ");
+        assert_eq!(lookup("/v1/kv//a/%2F"), "/v1/kv/ + /a/%2F");
+        assert_eq!(lookup("/v1/config"), "/v1/config + ");
+        assert_eq!(lookup("/v1/kv"), "to /v1/kv/");
+        assert_eq!(lookup("/v1/nosuch"), "nothing");
+        assert_eq!((lookup("/"), lookup("")), ("/ + ".to_owned(), "nothing".to_owned()));
     }
 
     #[test]
     fn paths_are_unique_and_have_methods() {
         let mut paths: Vec<_> = ENDPOINTS.iter().map(|endpoint| endpoint.path).collect();
         paths.sort_unstable();
-        let all = paths.len();
+        let count = paths.len();
         paths.dedup();
-        assert_eq!(paths.len(), all);
+        assert_eq!(paths.len(), count);
         assert!(ENDPOINTS.iter().all(|endpoint| !endpoint.methods.is_empty()));
     }
 
     #[test]
     fn allow_header_starts_with_options() {
-        let Found::Endpoint(endpoint, _) = TABLE.find("/v1/peering/token") else { panic!() };
-        assert_eq!(endpoint.allow(), "OPTIONS,POST");
+        let RouteMatch::Endpoint(endpoint, _) = TABLE.find("/v1/peering/token") else { panic!() };
+        assert_eq!(endpoint.allow_header(), "OPTIONS,POST");
         assert!(endpoint.allows(&Method::POST) && !endpoint.allows(&Method::GET));
     }
 }

@@ -3,21 +3,21 @@
 use agent::local::LocalError;
 use http::StatusCode;
 use server::RpcError;
-use state::{AclRefusal, Refusal};
+use state::{AclApplyError, ApplyError};
 use syntax::filter::FilterError;
 
 use crate::uri::{path::PathError, percent::EscapeError, query::QueryError};
 
 /// An error response: a status and a plain-text message, which Consul's clients display verbatim.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Failure {
+pub(crate) struct HttpError {
     /// 4xx or 5xx.
     pub(crate) status: StatusCode,
     /// The error message. Must not contain a secret.
     pub(crate) text: String,
 }
 
-impl Failure {
+impl HttpError {
     pub(crate) fn new(status: StatusCode, text: impl Into<String>) -> Self {
         Self { status, text: text.into() }
     }
@@ -47,26 +47,26 @@ impl Failure {
 
     /// Returns the 413 error for a body or value that exceeds the limit configured by `setting`.
     pub(crate) fn too_large(size: u64, limit: usize, setting: &str) -> Self {
-        const PAGE: &str = "https://developer.hashicorp.com/docs/agent/config/config-files";
+        const DOCS_URL: &str = "https://developer.hashicorp.com/docs/agent/config/config-files";
         Self::new(
             StatusCode::PAYLOAD_TOO_LARGE,
             format!(
-                "Request body({size} bytes) too large, max size: {limit} bytes. See {PAGE}#{setting}."
+                "Request body({size} bytes) too large, max size: {limit} bytes. See {DOCS_URL}#{setting}."
             ),
         )
     }
 }
 
-impl From<RpcError> for Failure {
+impl From<RpcError> for HttpError {
     fn from(error: RpcError) -> Self {
         let status = match &error {
             RpcError::TokenNotFound { .. }
             | RpcError::PermissionDenied(_)
-            | RpcError::Rejected(Refusal::Acl(
-                AclRefusal::NotFound
-                | AclRefusal::Bootstrapped(_)
-                | AclRefusal::NoLogin
-                | AclRefusal::NoRights,
+            | RpcError::Rejected(ApplyError::Acl(
+                AclApplyError::NotFound
+                | AclApplyError::Bootstrapped(_)
+                | AclApplyError::NotLoginToken
+                | AclApplyError::NoPermissions,
             )) => StatusCode::FORBIDDEN,
             RpcError::TooLarge(_) => StatusCode::PAYLOAD_TOO_LARGE,
             // Consul returns 503 when it rate limits a write that only the leader can serve.
@@ -86,7 +86,7 @@ impl From<RpcError> for Failure {
     }
 }
 
-impl From<LocalError> for Failure {
+impl From<LocalError> for HttpError {
     fn from(error: LocalError) -> Self {
         let status = match &error {
             LocalError::Definition(_)
@@ -108,25 +108,25 @@ impl From<LocalError> for Failure {
     }
 }
 
-impl From<FilterError> for Failure {
+impl From<FilterError> for HttpError {
     fn from(error: FilterError) -> Self {
         Self::internal(error.to_string())
     }
 }
 
-impl From<QueryError> for Failure {
+impl From<QueryError> for HttpError {
     fn from(error: QueryError) -> Self {
         Self::internal(error.to_string())
     }
 }
 
-impl From<EscapeError> for Failure {
+impl From<EscapeError> for HttpError {
     fn from(error: EscapeError) -> Self {
         Self::bad_request(error.to_string())
     }
 }
 
-impl From<PathError> for Failure {
+impl From<PathError> for HttpError {
     fn from(error: PathError) -> Self {
         Self::bad_request(error.to_string())
     }
@@ -138,10 +138,10 @@ mod tests {
 
     #[test]
     fn rpc_errors_map_to_consul_statuses() {
-        let status = |error: RpcError| Failure::from(error).status.as_u16();
+        let status = |error: RpcError| HttpError::from(error).status.as_u16();
         assert_eq!(status(RpcError::NoLeader), 500);
         assert_eq!(status(RpcError::InvalidRequest("x".into())), 500);
-        assert_eq!(status(Refusal::MarkedForDeletion.into()), 500);
+        assert_eq!(status(ApplyError::MarkedForDeletion.into()), 500);
         assert_eq!(status(RpcError::PermissionDenied("x".into())), 403);
         assert_eq!(status(RpcError::TokenNotFound { is_bootstrapped: true }), 403);
         assert_eq!(status(RpcError::TooLarge("x".into())), 413);
@@ -151,10 +151,10 @@ mod tests {
 
     #[test]
     fn preserves_error_message() {
-        assert_eq!(Failure::from(RpcError::NoLeader).text, "No cluster leader");
-        let refused = Failure::from(RpcError::from(Refusal::IsDialer("a".into())));
+        assert_eq!(HttpError::from(RpcError::NoLeader).text, "No cluster leader");
+        let rejected = HttpError::from(RpcError::from(ApplyError::IsDialer("a".into())));
         assert_eq!(
-            refused.text,
+            rejected.text,
             "cannot create peering with name: \"a\"; there is already an established peering"
         );
     }

@@ -9,7 +9,7 @@ use model::Str;
 use serde::Serialize;
 use syntax::filter::Field;
 
-use crate::{call::Call, error::Failure};
+use crate::{call::Call, error::HttpError};
 
 impl Call {
     /// Returns the rows that match `?filter=`, which is evaluated on their JSON form. An invalid
@@ -17,33 +17,33 @@ impl Call {
     pub(crate) async fn filtered<T: Serialize + Send + 'static>(
         &self,
         rows: Vec<T>,
-        row: &'static [Field],
-    ) -> Result<Vec<T>, Failure> {
+        fields: &'static [Field],
+    ) -> Result<Vec<T>, HttpError> {
         let expression = self.params.get("filter");
         if expression.is_empty() {
             return Ok(rows);
         }
         // Boxed to keep the futures of blocking queries small.
-        Box::pin(run::filtered(expression, row, rows)).await
+        Box::pin(run::filtered(expression, fields, rows)).await
     }
 
     /// Returns a cache key made of the filter and format parameters. For the same result, equal
     /// keys yield equal bodies.
-    pub(crate) fn form(&self) -> String {
-        let mut form = String::new();
+    pub(crate) fn format_key(&self) -> String {
+        let mut key = String::new();
         for name in ["filter", "passing", "node-meta", "pretty"] {
             for value in self.params.all(name) {
                 // Escape the separator by doubling it, so that a value cannot imitate another
                 // parameter.
-                form.extend(["&", name, "=", &value.replace('&', "&&")]);
+                key.extend(["&", name, "=", &value.replace('&', "&&")]);
             }
         }
-        form
+        key
     }
 
     /// Parses the `?node-meta=key:value` parameters.
-    pub(crate) fn node_meta(&self) -> NodeMeta<'_> {
-        NodeMeta(
+    pub(crate) fn node_meta(&self) -> NodeMetaFilter<'_> {
+        NodeMetaFilter(
             self.params
                 .all("node-meta")
                 .map(|text| text.split_once(':').unwrap_or((text, "")))
@@ -53,9 +53,9 @@ impl Call {
 }
 
 /// Metadata pairs, all of which a node must have.
-pub(crate) struct NodeMeta<'c>(Vec<(&'c str, &'c str)>);
+pub(crate) struct NodeMetaFilter<'c>(Vec<(&'c str, &'c str)>);
 
-impl NodeMeta<'_> {
+impl NodeMetaFilter<'_> {
     /// Returns `true` if there are no pairs, so that every node matches.
     pub(crate) const fn is_empty(&self) -> bool {
         self.0.is_empty()

@@ -5,9 +5,11 @@ use mesh::DefaultPolicy;
 use model::acl;
 
 /// Returns `default_intention_policy` if set, or else the policy implied by `acl.default_policy`.
-pub(crate) fn of(agent: &Agent) -> DefaultPolicy {
-    let (config, acl) = (agent.config(), &agent.first_config().acl);
-    let is_closed = acl.enabled && acl.default_policy == acl::DefaultPolicy::Deny;
+pub(crate) fn effective(agent: &Agent) -> DefaultPolicy {
+    let (config, acl) = (agent.config(), &agent.startup_config().acl);
+    let is_default_deny = acl.enabled && acl.default_policy == acl::DefaultPolicy::Deny;
     let policy = config.default_intention_policy;
-    policy.map_or(DefaultPolicy::Implied(!is_closed), |policy| DefaultPolicy::Set(policy.allows()))
+    policy.map_or(DefaultPolicy::Implied(!is_default_deny), |policy| {
+        DefaultPolicy::Set(policy.allows())
+    })
 }

@@ -10,7 +10,7 @@ use std::{
 
 use parking_lot::Mutex;
 use server::CachedResult;
-use ui::{Facts, Parts, Shell};
+use ui::{PageData, Parts, Shell};
 
 use self::stream_quota::StreamQuota;
 
@@ -21,20 +21,20 @@ pub(crate) struct Views {
     scheme: &'static str,
     /// Keyed by page name and by the address of the query result, which differs between ACL
     /// permissions.
-    shown: Mutex<HashMap<(String, usize), Weak<View>>>,
+    views: Mutex<HashMap<(String, usize), Weak<View>>>,
     streams: StreamQuota,
 }
 
 /// One version of a page's content.
 #[derive(Debug)]
 pub(crate) struct View {
-    answer: Arc<CachedResult<Facts>>,
+    result: Arc<CachedResult<PageData>>,
     parts: OnceLock<Parts>,
 }
 
 impl Views {
     pub(crate) fn new(scheme: &'static str) -> Self {
-        Self { scheme, shown: Mutex::default(), streams: StreamQuota::default() }
+        Self { scheme, views: Mutex::default(), streams: StreamQuota::default() }
     }
 
     pub(crate) const fn scheme(&self) -> &'static str {
@@ -46,16 +46,16 @@ impl Views {
     }
 
     /// Returns the shared view of a query result for the page `name`.
-    pub(crate) fn view(&self, name: &str, answer: &Arc<CachedResult<Facts>>) -> Arc<View> {
-        let mut shown = self.shown.lock();
+    pub(crate) fn view(&self, name: &str, result: &Arc<CachedResult<PageData>>) -> Arc<View> {
+        let mut views = self.views.lock();
         // A view keeps its result alive, so the address cannot be reused while the view exists.
-        let key = (name.to_owned(), Arc::as_ptr(answer).addr());
-        if let Some(view) = shown.get(&key).and_then(Weak::upgrade) {
+        let key = (name.to_owned(), Arc::as_ptr(result).addr());
+        if let Some(view) = views.get(&key).and_then(Weak::upgrade) {
             return view;
         }
-        let view = Arc::new(View { answer: answer.clone(), parts: OnceLock::new() });
-        shown.retain(|_, view| view.strong_count() > 0);
-        shown.insert(key, Arc::downgrade(&view));
+        let view = Arc::new(View { result: result.clone(), parts: OnceLock::new() });
+        views.retain(|_, view| view.strong_count() > 0);
+        views.insert(key, Arc::downgrade(&view));
         view
     }
 }
@@ -63,11 +63,11 @@ impl Views {
 impl View {
     /// Returns the dynamic parts of the page. The first caller renders them while the others wait.
     pub(crate) fn parts(&self, shell: &Shell) -> &Parts {
-        self.parts.get_or_init(|| self.answer.value().parts(shell))
+        self.parts.get_or_init(|| self.result.value().parts(shell))
     }
 
     /// Waits until the page's data may have changed.
     pub(crate) async fn changed(&self) {
-        self.answer.changed().await;
+        self.result.changed().await;
     }
 }

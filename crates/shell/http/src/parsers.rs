@@ -6,11 +6,11 @@ use http::HeaderMap;
 use model::Tenancy;
 
 use crate::{
-    error::Failure,
+    error::HttpError,
     request::{
         body, decode,
         read_options::{ReadRequest, WaitLimits},
-        tenancy::{Asked, InBody},
+        tenancy::{BodyTenancy, RequestedTenancy},
         token,
     },
     uri::{path, percent, query::Params},
@@ -45,7 +45,7 @@ impl BodyKind {
 }
 
 /// Returns the redirect target for a non-canonical path, or `None` if the path is canonical.
-pub fn redirected(path: &str) -> Option<String> {
+pub fn redirect_target(path: &str) -> Option<String> {
     path::cleaned(path)
 }
 
@@ -53,8 +53,8 @@ pub fn redirected(path: &str) -> Option<String> {
 ///
 /// # Errors
 /// Fails on an invalid escape or a non-printable character.
-pub fn rest(raw: &str) -> Result<String, String> {
-    path::rest(raw).map_err(|error| error.to_string())
+pub fn path_suffix(raw: &str) -> Result<String, String> {
+    path::decode_suffix(raw).map_err(|error| error.to_string())
 }
 
 /// Parses a query string into its pairs, in order.
@@ -68,7 +68,7 @@ pub fn query(raw: &str) -> Result<Vec<(String, String)>, String> {
 }
 
 /// Percent-encodes a name or value; the inverse of the decoding in [`query`].
-pub fn encoded(text: &str) -> String {
+pub fn encode_query(text: &str) -> String {
     percent::encode_query(text)
 }
 
@@ -78,16 +78,17 @@ pub fn encoded(text: &str) -> String {
 /// Fails on the first invalid option.
 pub fn options(raw: &str, headers: &HeaderMap, waits: Waits) -> Result<Options, String> {
     let params = Params::parse(raw).map_err(|error| error.to_string())?;
-    let text = |failure: Failure| failure.text;
-    let asked = Asked::of(&params, headers).map_err(text)?;
-    let Waits { default, longest } = waits;
-    let limits = WaitLimits { default, longest, use_cache: true };
+    let text = |failure: HttpError| failure.text;
+    let requested = RequestedTenancy::parse(&params, headers).map_err(text)?;
+    let Waits { default, max } = waits;
+    let limits = WaitLimits { default, max, use_cache: true };
     let request = ReadRequest::parse(&params, headers, limits, "dc1").map_err(text)?;
-    let name =
-        |named: Option<crate::request::tenancy::Named>| named.map(|named| named.name.to_string());
+    let name = |named: Option<crate::request::tenancy::SourcedName>| {
+        named.map(|named| named.name.to_string())
+    };
     Ok(Options {
-        partition: name(asked.partition),
-        namespace: name(asked.namespace),
+        partition: name(requested.partition),
+        namespace: name(requested.namespace),
         wait: request.options(1.0).wait,
         has_token: token::find(&params, headers).is_some(),
     })
@@ -99,7 +100,7 @@ pub struct Waits {
     /// The wait time if the request has no `?wait`.
     pub default: std::time::Duration,
     /// The maximum wait time, before up to 1/16 of jitter is added.
-    pub longest: std::time::Duration,
+    pub max: std::time::Duration,
 }
 
 /// The result of [`options`].
@@ -120,37 +121,39 @@ pub struct Options {
 /// # Errors
 /// Returns the error message without the endpoint's prefix.
 pub fn body(kind: BodyKind, bytes: &[u8]) -> Result<String, String> {
-    let tenancy = |names: &[InBody<'_>]| {
-        names.iter().try_fold(Asked::default(), |asked, name| asked.and(*name))?;
+    let tenancy = |names: &[BodyTenancy<'_>]| {
+        names
+            .iter()
+            .try_fold(RequestedTenancy::default(), |requested, name| requested.merge_body(*name))?;
         Ok(Tenancy::default())
     };
-    let unreadable = |error: body::BodyError| error.to_string();
-    let refused = |failure: Failure| failure.text;
+    let decode_error = |error: body::BodyError| error.to_string();
+    let rejection = |failure: HttpError| failure.text;
     match kind {
         BodyKind::Registration => {
-            let body = body::decode(bytes, decode::registration::read).map_err(unreadable)?;
-            let accepted = body.accept(&"dc1".into(), tenancy).map_err(refused)?;
+            let body = body::decode(bytes, decode::registration::read).map_err(decode_error)?;
+            let accepted = body.validate(&"dc1".into(), tenancy).map_err(rejection)?;
             Ok(format!("{accepted:?}"))
         }
         BodyKind::Deregistration => {
-            let body = body::decode(bytes, decode::deregistration::read).map_err(unreadable)?;
-            let accepted = body.accept("dc1", tenancy).map_err(refused)?;
+            let body = body::decode(bytes, decode::deregistration::read).map_err(decode_error)?;
+            let accepted = body.validate("dc1", tenancy).map_err(rejection)?;
             Ok(format!("{accepted:?}"))
         }
         BodyKind::Intention => {
-            let body = body::decode(bytes, decode::intention::read).map_err(unreadable)?;
+            let body = body::decode(bytes, decode::intention::read).map_err(decode_error)?;
             Ok(format!("{body:?}"))
         }
         BodyKind::Partition => {
-            let body = body::decode(bytes, decode::tenancy::partition).map_err(unreadable)?;
+            let body = body::decode(bytes, decode::tenancy::partition).map_err(decode_error)?;
             Ok(format!("{body:?}"))
         }
         BodyKind::Namespace => {
-            let body = body::decode(bytes, decode::tenancy::namespace).map_err(unreadable)?;
+            let body = body::decode(bytes, decode::tenancy::namespace).map_err(decode_error)?;
             Ok(format!("{body:?}"))
         }
         BodyKind::PreparedQuery => {
-            let body = body::decode(bytes, decode::prepared_query::read).map_err(unreadable)?;
+            let body = body::decode(bytes, decode::prepared_query::read).map_err(decode_error)?;
             Ok(format!("{body:?}"))
         }
     }

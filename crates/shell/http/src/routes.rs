@@ -49,10 +49,10 @@ mod virtual_addresses;
 
 use std::sync::LazyLock;
 
-use crate::endpoint::{Endpoint, Found, Table, Takes};
+use crate::endpoint::{BodyType, Endpoint, RouteMatch, RouteTable};
 
 /// All endpoints, indexed by path.
-pub(crate) static TABLE: LazyLock<Table> = LazyLock::new(|| Table::new(ENDPOINTS));
+pub(crate) static TABLE: LazyLock<RouteTable> = LazyLock::new(|| RouteTable::new(ENDPOINTS));
 
 /// An endpoint with its handler: `endpoint!("/v1/path", [GET, PUT], handler)`.
 macro_rules! endpoint {
@@ -60,8 +60,8 @@ macro_rules! endpoint {
         Endpoint {
             path: $path,
             methods: &[$(stringify!($method)),+],
-            takes: Takes::Object,
-            is_open: false,
+            body_type: BodyType::Object,
+            skips_token_check: false,
             handler: |call| Box::pin($handler(call)),
         }
     };
@@ -70,7 +70,7 @@ macro_rules! endpoint {
 /// Defines an endpoint that skips the up-front token check.
 macro_rules! open {
     ($($endpoint:tt)+) => {
-        Endpoint { is_open: true, ..endpoint!($($endpoint)+) }
+        Endpoint { skips_token_check: true, ..endpoint!($($endpoint)+) }
     };
 }
 
@@ -81,11 +81,11 @@ pub fn endpoints() -> impl Iterator<Item = (&'static str, &'static [&'static str
 
 /// Maps a request path to its endpoint's path. The raw path may contain a secret, and has too many
 /// distinct values to group by.
-pub(crate) fn endpoint_of(path: &str) -> &'static str {
+pub(crate) fn endpoint_path(path: &str) -> &'static str {
     match TABLE.find(path) {
-        Found::Endpoint(endpoint, _) => endpoint.path,
-        Found::Slash(path) => path,
-        Found::Nothing => "another path",
+        RouteMatch::Endpoint(endpoint, _) => endpoint.path,
+        RouteMatch::MissingSlash(path) => path,
+        RouteMatch::NotFound => "another path",
     }
 }
 
@@ -96,16 +96,16 @@ pub(crate) const ENDPOINTS: &[Endpoint] = &[
     open!("/v1/acl/bootstrap", [PUT], acl::bootstrap),
     open!("/v1/acl/login", [POST], acl::log_in),
     open!("/v1/acl/logout", [POST], acl::log_out),
-    open!("/v1/acl/oidc/auth-url", [POST], acl::begin_oidc),
-    open!("/v1/acl/oidc/callback", [POST], acl::end_oidc),
+    open!("/v1/acl/oidc/auth-url", [POST], acl::oidc_auth_url),
+    open!("/v1/acl/oidc/callback", [POST], acl::oidc_callback),
     open!("/v1/acl/replication", [GET], acl::replication),
     endpoint!("/v1/acl/policies", [GET], acl::policies),
     endpoint!("/v1/acl/policy", [PUT], acl::create_policy),
     endpoint!("/v1/acl/policy/", [GET, PUT, DELETE], acl::policy),
-    endpoint!("/v1/acl/policy/name/", [GET], acl::policy_named),
+    endpoint!("/v1/acl/policy/name/", [GET], acl::policy_by_name),
     endpoint!("/v1/acl/roles", [GET], acl::roles),
     endpoint!("/v1/acl/role", [PUT], acl::create_role),
-    endpoint!("/v1/acl/role/name/", [GET], acl::role_named),
+    endpoint!("/v1/acl/role/name/", [GET], acl::role_by_name),
     endpoint!("/v1/acl/role/", [GET, PUT, DELETE], acl::role),
     endpoint!("/v1/acl/binding-rules", [GET], acl::binding_rules),
     endpoint!("/v1/acl/binding-rule", [PUT], acl::create_binding_rule),
@@ -115,7 +115,7 @@ pub(crate) const ENDPOINTS: &[Endpoint] = &[
     endpoint!("/v1/acl/auth-method/", [GET, PUT, DELETE], acl::method),
     endpoint!("/v1/acl/tokens", [GET], acl::tokens),
     endpoint!("/v1/acl/token", [PUT], acl::create_token),
-    open!("/v1/acl/token/self", [GET], acl::own_token),
+    open!("/v1/acl/token/self", [GET], acl::self_token),
     endpoint!("/v1/acl/token/", [GET, PUT, DELETE], acl::token),
     endpoint!("/v1/acl/templated-policies", [GET], acl::templates),
     endpoint!("/v1/acl/templated-policy/name/", [GET], acl::template),
@@ -123,8 +123,8 @@ pub(crate) const ENDPOINTS: &[Endpoint] = &[
     endpoint!("/v1/internal/acl/authorize", [POST], acl::authorize),
     endpoint!("/v1/agent/token/", [PUT], agent::set_token),
     // The agent
-    endpoint!("/v1/agent/self", [GET], agent::own),
-    endpoint!("/v1/agent/host", [GET], agent::host_facts),
+    endpoint!("/v1/agent/self", [GET], agent::agent_self),
+    endpoint!("/v1/agent/host", [GET], agent::host_info),
     open!("/v1/agent/version", [GET], agent::version),
     endpoint!("/v1/agent/maintenance", [PUT], agent::maintenance),
     endpoint!("/v1/agent/reload", [PUT], agent::reload),
@@ -132,11 +132,11 @@ pub(crate) const ENDPOINTS: &[Endpoint] = &[
     endpoint!("/v1/agent/leave", [PUT], agent::leave),
     endpoint!("/v1/agent/force-leave/", [PUT], membership::force_leave),
     endpoint!("/v1/agent/members", [GET], agent::members),
-    endpoint!("/v1/agent/monitor", [GET], agent_monitor::follow),
+    endpoint!("/v1/agent/monitor", [GET], agent_monitor::monitor),
     endpoint!("/v1/agent/metrics", [GET], agent_metrics::metrics),
     endpoint!("/v1/agent/metrics/stream", [GET], agent_metrics::stream),
     endpoint!("/v1/agent/services", [GET], agent_services::list),
-    endpoint!("/v1/agent/service/", [GET], agent_services::one),
+    endpoint!("/v1/agent/service/", [GET], agent_services::get),
     endpoint!("/v1/agent/service/register", [PUT], agent_services::register),
     endpoint!("/v1/agent/service/deregister/", [PUT], agent_services::deregister),
     endpoint!("/v1/agent/service/maintenance/", [PUT], agent_services::maintenance),
@@ -152,8 +152,8 @@ pub(crate) const ENDPOINTS: &[Endpoint] = &[
     open!("/v1/agent/connect/authorize", [POST], authorize::authorize),
     open!("/v1/agent/connect/ca/roots", [GET], ca::agent_roots),
     endpoint!("/v1/agent/connect/ca/leaf/", [GET], leaf::leaf),
-    endpoint!("/v1/agent/connect/plan", [POST], plan::described),
-    endpoint!("/v1/agent/connect/plan/", [GET], plan::registered),
+    endpoint!("/v1/agent/connect/plan", [POST], plan::for_described),
+    endpoint!("/v1/agent/connect/plan/", [GET], plan::for_registered),
     // The catalog, config entries and health
     endpoint!("/v1/catalog/register", [PUT], catalog::register),
     endpoint!("/v1/catalog/deregister", [PUT], catalog::deregister),
@@ -171,7 +171,11 @@ pub(crate) const ENDPOINTS: &[Endpoint] = &[
     endpoint!("/v1/exported-services", [GET], exports::exported),
     endpoint!("/v1/imported-services", [GET], exports::imported),
     endpoint!("/api/multicluster/v2/exportedservices", [GET], service_exports::list),
-    endpoint!("/api/multicluster/v2/exportedservices/", [GET, PUT, DELETE], service_exports::one),
+    endpoint!(
+        "/api/multicluster/v2/exportedservices/",
+        [GET, PUT, DELETE],
+        service_exports::by_name
+    ),
     endpoint!("/v1/internal/ui/exported-services", [GET], exports::to_peer),
     endpoint!("/v1/health/node/", [GET], health::node),
     endpoint!("/v1/health/checks/", [GET], health::checks),
@@ -180,9 +184,9 @@ pub(crate) const ENDPOINTS: &[Endpoint] = &[
     endpoint!("/v1/health/connect/", [GET], health::connect),
     endpoint!("/v1/health/ingress/", [GET], health::ingress),
     endpoint!("/v1/internal/service-virtual-ip", [PUT], virtual_addresses::assign),
-    endpoint!("/v1/internal/federation-states", [GET], federation::all),
+    endpoint!("/v1/internal/federation-states", [GET], federation::list),
     endpoint!("/v1/internal/federation-states/mesh-gateways", [GET], federation::gateways),
-    endpoint!("/v1/internal/federation-state/", [GET], federation::one),
+    endpoint!("/v1/internal/federation-state/", [GET], federation::get),
     // The service mesh
     open!("/v1/connect/ca/roots", [GET], ca::roots),
     endpoint!("/v1/connect/ca/configuration", [GET, PUT], ca::configuration),
@@ -200,26 +204,29 @@ pub(crate) const ENDPOINTS: &[Endpoint] = &[
     endpoint!("/v1/namespaces", [GET], tenancy::namespaces),
     endpoint!("/v1/peering/token", [POST], peering::token),
     endpoint!("/v1/peering/establish", [POST], peering::establish),
-    endpoint!("/v1/peering/", [GET, DELETE], peering::one),
-    endpoint!("/v1/peering/doctor/", [GET], peering_diagnostics::examine),
+    endpoint!("/v1/peering/", [GET, DELETE], peering::get_or_delete),
+    endpoint!("/v1/peering/doctor/", [GET], peering_diagnostics::diagnose),
     endpoint!("/v1/peering/retry/", [PUT], peering_diagnostics::retry),
     endpoint!("/v1/peerings", [GET], peering::list),
     endpoint!("/v1/peerings/", [GET], peering::list),
-    Endpoint { takes: Takes::Value, ..endpoint!("/v1/kv/", [GET, PUT, DELETE], kv::key) },
+    Endpoint { body_type: BodyType::Value, ..endpoint!("/v1/kv/", [GET, PUT, DELETE], kv::key) },
     endpoint!("/v1/session/create", [PUT], session::create),
     endpoint!("/v1/session/destroy/", [PUT], session::destroy),
     endpoint!("/v1/session/renew/", [PUT], session::renew),
     endpoint!("/v1/session/info/", [GET], session::info),
-    endpoint!("/v1/session/node/", [GET], session::of_node),
+    endpoint!("/v1/session/node/", [GET], session::by_node),
     endpoint!("/v1/session/list", [GET], session::list),
-    endpoint!("/v1/query", [GET, POST], prepared_query::all),
-    open!("/v1/query/", [GET, PUT, DELETE], prepared_query::one),
+    endpoint!("/v1/query", [GET, POST], prepared_query::list_or_create),
+    open!("/v1/query/", [GET, PUT, DELETE], prepared_query::by_id_or_name),
     open!("/v1/coordinate/datacenters", [GET], coordinate::datacenters),
     endpoint!("/v1/coordinate/nodes", [GET], coordinate::nodes),
     endpoint!("/v1/coordinate/node/", [GET], coordinate::node),
     endpoint!("/v1/coordinate/update", [PUT], coordinate::update),
-    Endpoint { takes: Takes::Transaction, ..endpoint!("/v1/txn", [PUT], txn::transact) },
-    Endpoint { takes: Takes::Archive, ..endpoint!("/v1/snapshot", [GET, PUT], snapshot::archive) },
+    Endpoint { body_type: BodyType::Transaction, ..endpoint!("/v1/txn", [PUT], txn::transact) },
+    Endpoint {
+        body_type: BodyType::Archive,
+        ..endpoint!("/v1/snapshot", [GET, PUT], snapshot::archive)
+    },
     open!("/v1/status/leader", [GET], status::leader),
     open!("/v1/status/peers", [GET], status::peers),
     endpoint!("/v1/internal/ui/services", [GET], ui::services),
@@ -258,13 +265,13 @@ mod tests {
             table.lines().filter(|line| !line.starts_with("    first: ")).collect();
         // A request without expected outcomes is only setup, and does not count as coverage.
         let rows =
-            lines.windows(2).filter(|two| !two[0].starts_with(' ') && two[1].starts_with(' '));
-        let known: BTreeSet<(&str, &str)> = rows
-            .map(|two| two[0])
+            lines.windows(2).filter(|pair| !pair[0].starts_with(' ') && pair[1].starts_with(' '));
+        let covered: BTreeSet<(&str, &str)> = rows
+            .map(|pair| pair[0])
             .filter_map(|row| {
                 let (method, rest) = row.split_once(' ')?;
                 match TABLE.find(rest.split(['?', ' ']).next()?) {
-                    Found::Endpoint(endpoint, _) => Some((method, endpoint.path)),
+                    RouteMatch::Endpoint(endpoint, _) => Some((method, endpoint.path)),
                     _ => None,
                 }
             })
@@ -272,7 +279,7 @@ mod tests {
         for endpoint in ENDPOINTS {
             for method in endpoint.methods.iter().filter(|method| **method != "HEAD") {
                 let row = (*method, endpoint.path);
-                assert!(known.contains(&row), "tests/data/rights.txt has no row for {row:?}");
+                assert!(covered.contains(&row), "tests/data/rights.txt has no row for {row:?}");
             }
         }
     }

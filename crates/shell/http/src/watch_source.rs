@@ -1,6 +1,6 @@
 //! Runs the queries of configured watches against the HTTP API, in process.
 
-use agent::watches::Ask;
+use agent::watches::WatchSource;
 use bytes::Bytes;
 use config::watch::Watch;
 use http::{Request, StatusCode};
@@ -9,17 +9,17 @@ use serde_json::Value;
 
 use crate::{api::HttpApi, uri::percent::encode_query};
 
-impl Ask for HttpApi {
-    async fn ask(&self, watch: &Watch, after: Option<u64>) -> Result<(u64, Value), String> {
+impl WatchSource for HttpApi {
+    async fn fetch(&self, watch: &Watch, after: Option<u64>) -> Result<(u64, Value), String> {
         let mut request = Request::get(target(watch, after));
         if !watch.token.expose().is_empty() {
             request = request.header("x-consul-token", watch.token.expose());
         }
         let request = request.body(Full::<Bytes>::default()).map_err(|error| error.to_string())?;
-        let (parts, body) = self.answer(request).await.into_parts();
+        let (parts, body) = self.respond(request).await.into_parts();
         let body = body.collect().await.map_err(|error| error.to_string())?.to_bytes();
-        let found = match parts.status {
-            StatusCode::NOT_FOUND if watch.question.may_find_nothing() => None,
+        let result = match parts.status {
+            StatusCode::NOT_FOUND if watch.query.allows_not_found() => None,
             StatusCode::OK => {
                 Some(serde_json::from_slice(&body).map_err(|error| error.to_string())?)
             }
@@ -30,23 +30,24 @@ impl Ask for HttpApi {
         };
         let index = parts.headers.get("x-consul-index").and_then(|index| index.to_str().ok());
         let index = index.and_then(|index| index.parse().ok());
-        Ok((index.ok_or("the response has no X-Consul-Index header")?, watch.question.value(found)))
+        Ok((index.ok_or("the response has no X-Consul-Index header")?, watch.query.value(result)))
     }
 }
 
 /// Builds the path and query string of a watch request.
 fn target(watch: &Watch, after: Option<u64>) -> String {
-    let question = &watch.question;
+    let query = &watch.query;
     // Escape the name so that it stays a single path segment.
-    let name = encode_query(&question.name).replace('+', "%20").replace('.', "%2E");
+    let name = encode_query(&query.name).replace('+', "%20").replace('.', "%2E");
     let index = after.map(|index| index.to_string());
-    let own = [
+    let common = [
         ("dc", Some(watch.datacenter.as_str()).filter(|name| !name.is_empty())),
         ("stale", watch.stale.then_some("")),
         ("index", index.as_deref()),
     ];
-    let own = own.into_iter().filter_map(|(name, value)| Some((name, value?)));
-    let given = question.parameters.iter().map(|(name, value)| (*name, value.as_str()));
-    let pairs = given.chain(own).map(|(name, value)| format!("{name}={}", encode_query(value)));
-    format!("{}{name}?{}", question.endpoint, pairs.collect::<Vec<_>>().join("&"))
+    let common = common.into_iter().filter_map(|(name, value)| Some((name, value?)));
+    let specific = query.parameters.iter().map(|(name, value)| (*name, value.as_str()));
+    let pairs =
+        specific.chain(common).map(|(name, value)| format!("{name}={}", encode_query(value)));
+    format!("{}{name}?{}", query.endpoint, pairs.collect::<Vec<_>>().join("&"))
 }

@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// A request to the web UI.
-pub(crate) struct Visit {
+pub(crate) struct UiRequest {
     api: HttpApi,
     method: Method,
     /// Path relative to the content path, still percent-encoded.
@@ -31,11 +31,11 @@ pub(crate) struct Visit {
 }
 
 /// Returns `true` if `path` is under the UI's content path, even if the UI is disabled.
-pub(crate) fn is_address(api: &HttpApi, path: &str) -> bool {
-    path_within(api, path).is_some()
+pub(crate) fn is_ui_path(api: &HttpApi, path: &str) -> bool {
+    relative_path(api, path).is_some()
 }
 
-fn path_within<'a>(api: &HttpApi, path: &'a str) -> Option<&'a str> {
+fn relative_path<'a>(api: &HttpApi, path: &'a str) -> Option<&'a str> {
     let base = &api.agent().config().ui.content_path;
     // The content path without its trailing slash also maps to the home page.
     let is_home = base.strip_suffix('/') == Some(path);
@@ -43,8 +43,12 @@ fn path_within<'a>(api: &HttpApi, path: &'a str) -> Option<&'a str> {
 }
 
 /// Returns the path of the page being loaded or streamed, or `None` for assets and other paths.
-pub(crate) fn page_read<'a>(api: &HttpApi, path: &'a str, params: &Params) -> Option<Cow<'a, str>> {
-    match path_within(api, path)? {
+pub(crate) fn requested_page<'a>(
+    api: &HttpApi,
+    path: &'a str,
+    params: &Params,
+) -> Option<Cow<'a, str>> {
+    match relative_path(api, path)? {
         "live" if params.has("page") => {
             let page = params.get("page").split('?').next().unwrap_or_default();
             Some(format!("{}{page}", api.agent().config().ui.content_path).into())
@@ -56,12 +60,12 @@ pub(crate) fn page_read<'a>(api: &HttpApi, path: &'a str, params: &Params) -> Op
 }
 
 /// Returns the UI request, or `None` if the path is outside the UI or the UI is disabled.
-pub(crate) fn visit(api: &HttpApi, parts: &Parts) -> Option<Visit> {
-    let path = path_within(api, parts.uri.path())?;
+pub(crate) fn ui_request(api: &HttpApi, parts: &Parts) -> Option<UiRequest> {
+    let path = relative_path(api, parts.uri.path())?;
     if !api.agent().config().ui.enabled {
         return None;
     }
-    Some(Visit {
+    Some(UiRequest {
         api: api.clone(),
         method: parts.method.clone(),
         path: path.to_owned(),
@@ -72,12 +76,12 @@ pub(crate) fn visit(api: &HttpApi, parts: &Parts) -> Option<Visit> {
     })
 }
 
-impl Visit {
+impl UiRequest {
     /// Routes the request to a redirect, an update stream, an asset or a page.
     pub(crate) async fn reply(self) -> Reply {
         if !matches!(self.method, Method::GET | Method::HEAD) {
-            let refusal = Reply::bare(StatusCode::METHOD_NOT_ALLOWED);
-            return refusal.with_header("allow", "GET,HEAD");
+            let rejection = Reply::bare(StatusCode::METHOD_NOT_ALLOWED);
+            return rejection.with_header("allow", "GET,HEAD");
         }
         let reply = match self.path.as_str() {
             "" => {
@@ -86,7 +90,7 @@ impl Visit {
             }
             // Pages of a datacenter named `live` or `assets` still fall through to the page
             // handler.
-            "live" if self.query.contains("page=") => self.follow().await,
+            "live" if self.query.contains("page=") => self.stream_updates().await,
             path => match path.strip_prefix("assets/").and_then(|name| self.file(name)) {
                 Some(file) => file,
                 None => self.page().await,

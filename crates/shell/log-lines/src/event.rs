@@ -11,36 +11,36 @@ use tracing::{
 use crate::{Line, module};
 
 /// Converts an event to a log line, timestamped now.
-pub fn line_of(event: &Event<'_>) -> Line {
+pub fn line_from_event(event: &Event<'_>) -> Line {
     let metadata = event.metadata();
     let mut line = Line {
-        at: SystemTime::now(),
+        timestamp: SystemTime::now(),
         level: *metadata.level(),
         module: module::name(metadata.target()),
         message: String::new(),
         fields: Vec::new(),
     };
-    event.record(&mut Values(&mut line));
+    event.record(&mut FieldVisitor(&mut line));
     line
 }
 
 /// Visitor that records an event's fields into a line.
-struct Values<'a>(&'a mut Line);
+struct FieldVisitor<'a>(&'a mut Line);
 
-impl Values<'_> {
-    fn put(&mut self, field: &Field, value: Value) {
+impl FieldVisitor<'_> {
+    fn push_field(&mut self, field: &Field, value: Value) {
         self.0.fields.push((field.name(), value));
     }
 }
 
-impl Visit for Values<'_> {
+impl Visit for FieldVisitor<'_> {
     fn record_str(&mut self, field: &Field, value: &str) {
         match field.name() {
             "message" => value.clone_into(&mut self.0.message),
             // Events bridged from the `log` crate carry their source location in `log.*` fields.
             "log.target" => self.0.module = module::name(value),
             name if name.starts_with("log.") => {}
-            _ => self.put(field, value.into()),
+            _ => self.push_field(field, value.into()),
         }
     }
 
@@ -49,20 +49,20 @@ impl Visit for Values<'_> {
     }
 
     fn record_i64(&mut self, field: &Field, value: i64) {
-        self.put(field, value.into());
+        self.push_field(field, value.into());
     }
 
     fn record_u64(&mut self, field: &Field, value: u64) {
         if field.name() != "log.line" {
-            self.put(field, value.into());
+            self.push_field(field, value.into());
         }
     }
 
     fn record_f64(&mut self, field: &Field, value: f64) {
-        self.put(field, value.into());
+        self.push_field(field, value.into());
     }
 
     fn record_bool(&mut self, field: &Field, value: bool) {
-        self.put(field, value.into());
+        self.push_field(field, value.into());
     }
 }

@@ -10,6 +10,6 @@ mod module;
 mod event;
 mod output;
 
-pub use event::line_of;
+pub use event::line_from_event;
 pub use line::Line;
 pub use output::Output;

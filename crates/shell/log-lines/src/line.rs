@@ -9,7 +9,7 @@ use tracing::Level;
 /// A log record.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Line {
-    pub at: SystemTime,
+    pub timestamp: SystemTime,
     pub level: Level,
     /// Logger name, such as `agent.dns`.
     pub module: String,
@@ -23,7 +23,7 @@ impl Line {
     /// agent.dns: message: key=value other="two words"`.
     pub fn text(&self) -> String {
         let level = format!("[{}]", self.level);
-        let time = time(self.at, 3);
+        let time = time(self.timestamp, 3);
         let mut text = format!("{time} {level:<7} {}: {}", self.module, self.message);
         for (i, (name, value)) in self.fields.iter().enumerate() {
             text.push_str(if i == 0 { ": " } else { " " });
@@ -46,7 +46,7 @@ impl Line {
             ("@level", self.level.as_str().to_ascii_lowercase()),
             ("@message", self.message.clone()),
             ("@module", self.module.clone()),
-            ("@timestamp", time(self.at, 6)),
+            ("@timestamp", time(self.timestamp, 6)),
         ] {
             object.insert(name.to_owned(), Value::String(value));
         }
@@ -63,12 +63,12 @@ fn is_plain(value: &str) -> bool {
 }
 
 /// Formats a time as RFC 3339 in UTC, with exactly `digits` fractional digits.
-fn time(at: SystemTime, digits: usize) -> String {
-    let since = at.duration_since(UNIX_EPOCH).unwrap_or_default();
-    let seconds = i64::try_from(since.as_secs()).unwrap_or(i64::MAX);
-    let whole = format_rfc3339(seconds.saturating_mul(1_000_000_000));
-    let fraction = format!("{:09}", since.subsec_nanos());
-    format!("{}.{}Z", whole.trim_end_matches('Z'), &fraction[..digits.min(fraction.len())])
+fn time(timestamp: SystemTime, digits: usize) -> String {
+    let since_epoch = timestamp.duration_since(UNIX_EPOCH).unwrap_or_default();
+    let seconds = i64::try_from(since_epoch.as_secs()).unwrap_or(i64::MAX);
+    let whole_seconds = format_rfc3339(seconds.saturating_mul(1_000_000_000));
+    let fraction = format!("{:09}", since_epoch.subsec_nanos());
+    format!("{}.{}Z", whole_seconds.trim_end_matches('Z'), &fraction[..digits.min(fraction.len())])
 }
 
 #[cfg(test)]
@@ -79,7 +79,7 @@ mod tests {
 
     fn line() -> Line {
         Line {
-            at: UNIX_EPOCH + Duration::from_millis(1500),
+            timestamp: UNIX_EPOCH + Duration::from_millis(1500),
             level: Level::INFO,
             module: "agent.dns".to_owned(),
             message: "started".to_owned(),

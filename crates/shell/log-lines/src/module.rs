@@ -1,7 +1,7 @@
 //! Maps Rust module paths to Consul's logger names, such as `agent.http`.
 
 /// Module path prefixes and their logger names. The first match wins.
-const NAMES: &[(&str, &str)] = &[
+const LOGGER_NAMES: &[(&str, &str)] = &[
     ("agent::net::dns", "agent.dns"),
     ("agent::net::grpc", "agent.grpc-api"),
     ("agent::tls", "agent.tlsutil"),
@@ -29,12 +29,12 @@ const NAMES: &[(&str, &str)] = &[
 /// Returns the logger name for a module path such as `agent::net::dns::udp`. Third-party modules
 /// keep their path, with dots as separators.
 pub(crate) fn name(path: &str) -> String {
-    let fits = |start: &str| {
-        let rest = path.strip_prefix(start)?;
+    let match_prefix = |prefix: &str| {
+        let rest = path.strip_prefix(prefix)?;
         (rest.is_empty() || rest.starts_with("::")).then_some(())
     };
-    let known = NAMES.iter().find(|(start, _)| fits(start).is_some());
-    known.map_or_else(|| path.replace("::", "."), |(_, name)| (*name).to_owned())
+    let matched = LOGGER_NAMES.iter().find(|(prefix, _)| match_prefix(prefix).is_some());
+    matched.map_or_else(|| path.replace("::", "."), |(_, name)| (*name).to_owned())
 }
 
 #[cfg(test)]

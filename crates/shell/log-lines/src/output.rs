@@ -6,18 +6,18 @@ use parking_lot::Mutex;
 use tracing::{Event, Subscriber};
 use tracing_subscriber::{Layer, layer::Context};
 
-use crate::line_of;
+use crate::line_from_event;
 
 /// A layer that writes each event as one line to every writer.
 pub struct Output {
     json: bool,
-    places: Mutex<Vec<Box<dyn Write + Send>>>,
+    writers: Mutex<Vec<Box<dyn Write + Send>>>,
 }
 
 impl Output {
     /// Creates a layer that writes text lines, or JSON objects if `json` is set.
-    pub fn new(json: bool, places: Vec<Box<dyn Write + Send>>) -> Self {
-        Self { json, places: Mutex::new(places) }
+    pub fn new(json: bool, writers: Vec<Box<dyn Write + Send>>) -> Self {
+        Self { json, writers: Mutex::new(writers) }
     }
 }
 
@@ -29,12 +29,12 @@ impl fmt::Debug for Output {
 
 impl<S: Subscriber> Layer<S> for Output {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
-        let line = line_of(event);
+        let line = line_from_event(event);
         let line = if self.json { line.json() } else { line.text() };
-        for place in self.places.lock().iter_mut() {
+        for writer in self.writers.lock().iter_mut() {
             // A full disk or closed pipe must not stop the process, and there is nowhere to report
             // it.
-            let _ = place.write_all(line.as_bytes()).and_then(|()| place.flush());
+            let _ = writer.write_all(line.as_bytes()).and_then(|()| writer.flush());
         }
     }
 }
@@ -48,9 +48,9 @@ mod tests {
     use super::*;
 
     #[derive(Clone, Default)]
-    struct Page(Arc<Mutex<Vec<u8>>>);
+    struct SharedBuffer(Arc<Mutex<Vec<u8>>>);
 
-    impl Write for Page {
+    impl Write for SharedBuffer {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
             self.0.lock().write(bytes)
         }
@@ -60,9 +60,9 @@ mod tests {
         }
     }
 
-    struct Broken;
+    struct BrokenWriter;
 
-    impl Write for Broken {
+    impl Write for BrokenWriter {
         fn write(&mut self, _: &[u8]) -> io::Result<usize> {
             Err(io::ErrorKind::BrokenPipe.into())
         }
@@ -74,12 +74,12 @@ mod tests {
 
     #[test]
     fn broken_writer_does_not_block_other_writers() {
-        let page = Page::default();
-        let output = Output::new(true, vec![Box::new(Broken), Box::new(page.clone())]);
+        let buffer = SharedBuffer::default();
+        let output = Output::new(true, vec![Box::new(BrokenWriter), Box::new(buffer.clone())]);
         tracing::subscriber::with_default(tracing_subscriber::registry().with(output), || {
             tracing::warn!(target: "agent::net::dns", count = 3, name = %"x", "said {}", 1);
         });
-        let text = String::from_utf8(page.0.lock().clone()).unwrap();
+        let text = String::from_utf8(buffer.0.lock().clone()).unwrap();
         let line: serde_json::Value = serde_json::from_str(&text).unwrap();
         assert_eq!((&line["@message"], &line["@level"]), (&"said 1".into(), &"warn".into()));
         assert_eq!((&line["@module"], &line["count"]), (&"agent.dns".into(), &3.into()));

@@ -18,7 +18,7 @@ use crate::{
 
 /// A PEM-encoded certificate and its private key.
 #[derive(Clone, Debug)]
-pub struct AgentPair {
+pub struct CertAndKey {
     pub certificate: String,
     /// PKCS#8 PEM.
     pub private_key: Secret<String>,
@@ -26,7 +26,7 @@ pub struct AgentPair {
 
 /// Parameters of a new agent CA.
 #[derive(Clone, Debug, Default)]
-pub struct AgentAuthority {
+pub struct AgentCaParams {
     /// Common name; if empty, one is derived from the serial number.
     pub common_name: String,
     /// Validity period.
@@ -39,7 +39,7 @@ pub struct AgentAuthority {
 
 /// Parameters of an agent or client certificate.
 #[derive(Clone, Debug, Default)]
-pub struct AgentCertificate {
+pub struct AgentCertParams {
     pub common_name: String,
     pub dns_names: Vec<String>,
     pub addresses: Vec<IpAddr>,
@@ -53,15 +53,15 @@ pub struct AgentCertificate {
 ///
 /// # Errors
 /// Fails if a name is not valid in a certificate, or the validity period is not representable.
-pub fn new_agent_authority(wanted: &AgentAuthority, now: u64) -> Result<AgentPair, SignError> {
+pub fn new_agent_ca(spec: &AgentCaParams, now: u64) -> Result<CertAndKey, SignError> {
     let key = KeyPair::generate()?;
     let serial = fingerprint::random_serial(64).map_err(|_| SignError::Random)?;
-    let common_name = match wanted.common_name.as_str() {
+    let common_name = match spec.common_name.as_str() {
         "" => format!("Consul Agent CA {serial}"),
         name => name.to_owned(),
     };
-    let mut params = described(&key, common_name, serial);
-    if let Some(uri) = &wanted.uri {
+    let mut params = base_params(&key, common_name, serial);
+    if let Some(uri) = &spec.uri {
         params.subject_alt_names = vec![SanType::URI(uri.as_str().try_into()?)];
     }
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -70,49 +70,49 @@ pub fn new_agent_authority(wanted: &AgentAuthority, now: u64) -> Result<AgentPai
         KeyUsagePurpose::KeyCertSign,
         KeyUsagePurpose::CrlSign,
     ];
-    if !wanted.permitted_domains.is_empty() {
-        let domains = wanted.permitted_domains.iter().cloned();
+    if !spec.permitted_domains.is_empty() {
+        let domains = spec.permitted_domains.iter().cloned();
         params.name_constraints = Some(NameConstraints {
             permitted_subtrees: domains.map(GeneralSubtree::DnsName).collect(),
             excluded_subtrees: Vec::new(),
         });
     }
-    limit(&mut params, now, wanted.lifetime)?;
+    set_validity(&mut params, now, spec.lifetime)?;
     let certificate = params.self_signed(&key)?;
-    Ok(AgentPair { certificate: certificate.pem(), private_key: Secret::new(key.serialize_pem()) })
+    Ok(CertAndKey { certificate: certificate.pem(), private_key: Secret::new(key.serialize_pem()) })
 }
 
 /// Issues a certificate from a PEM-encoded CA certificate and key. `now` is in seconds since the
 /// Unix epoch.
 ///
 /// # Errors
-/// Fails if the CA cannot sign, or for the same reasons as [`new_agent_authority`].
+/// Fails if the CA cannot sign, or for the same reasons as [`new_agent_ca`].
 pub fn issue_agent_certificate(
     authority: &str,
     authority_key: &Secret<String>,
-    wanted: &AgentCertificate,
+    spec: &AgentCertParams,
     now: u64,
-) -> Result<AgentPair, SignError> {
+) -> Result<CertAndKey, SignError> {
     let issuer = leaf::issuer(authority, authority_key)?;
     let key = KeyPair::generate()?;
     let serial = fingerprint::random_serial(64).map_err(|_| SignError::Random)?;
-    let mut params = described(&key, wanted.common_name.clone(), serial);
-    for name in &wanted.dns_names {
+    let mut params = base_params(&key, spec.common_name.clone(), serial);
+    for name in &spec.dns_names {
         params.subject_alt_names.push(SanType::DnsName(name.as_str().try_into()?));
     }
-    params.subject_alt_names.extend(wanted.addresses.iter().copied().map(SanType::IpAddress));
+    params.subject_alt_names.extend(spec.addresses.iter().copied().map(SanType::IpAddress));
     params.is_ca = IsCa::ExplicitNoCa;
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyEncipherment];
-    if wanted.for_agents {
+    if spec.for_agents {
         params.extended_key_usages =
             vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
     }
-    limit(&mut params, now, wanted.lifetime)?;
+    set_validity(&mut params, now, spec.lifetime)?;
     let certificate = params.signed_by(&key, &issuer)?;
-    Ok(AgentPair { certificate: certificate.pem(), private_key: Secret::new(key.serialize_pem()) })
+    Ok(CertAndKey { certificate: certificate.pem(), private_key: Secret::new(key.serialize_pem()) })
 }
 
-fn described(key: &KeyPair, common_name: String, serial: u64) -> CertificateParams {
+fn base_params(key: &KeyPair, common_name: String, serial: u64) -> CertificateParams {
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, common_name);
@@ -123,9 +123,13 @@ fn described(key: &KeyPair, common_name: String, serial: u64) -> CertificatePara
     params
 }
 
-fn limit(params: &mut CertificateParams, now: u64, lifetime: Duration) -> Result<(), SignError> {
+fn set_validity(
+    params: &mut CertificateParams,
+    now: u64,
+    lifetime: Duration,
+) -> Result<(), SignError> {
     let seconds = lifetime.as_secs();
-    validity::limit(params, now, lifetime).ok_or(SignError::Validity { now, seconds })
+    validity::set_period(params, now, lifetime).ok_or(SignError::Validity { now, seconds })
 }
 
 #[cfg(test)]
@@ -141,7 +145,7 @@ mod tests {
     const NOW: u64 = 1_800_000_000;
     const YEAR: Duration = Duration::from_secs(365 * 86_400);
 
-    fn holds(authority: &AgentPair, shown: &AgentPair, name: &str) -> bool {
+    fn is_valid_for(authority: &CertAndKey, leaf: &CertAndKey, name: &str) -> bool {
         let der = |pem: &str| CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
         let mut roots = RootCertStore::empty();
         roots.add(der(&authority.certificate)).unwrap();
@@ -150,11 +154,11 @@ mod tests {
         let now = UnixTime::since_unix_epoch(Duration::from_secs(NOW));
         let name = ServerName::try_from(name.to_owned()).unwrap();
         let verifier = verifier.build().unwrap();
-        verifier.verify_server_cert(&der(&shown.certificate), &[], &name, &[], now).is_ok()
+        verifier.verify_server_cert(&der(&leaf.certificate), &[], &name, &[], now).is_ok()
     }
 
-    fn certificate(names: &[&str]) -> AgentCertificate {
-        AgentCertificate {
+    fn certificate(names: &[&str]) -> AgentCertParams {
+        AgentCertParams {
             common_name: "server.dc1.consul".into(),
             dns_names: names.iter().map(|name| (*name).to_owned()).collect(),
             addresses: vec![[127, 0, 0, 1].into()],
@@ -165,35 +169,35 @@ mod tests {
 
     #[test]
     fn certificate_is_valid_for_its_names_and_addresses() {
-        let wanted = AgentAuthority { lifetime: YEAR, ..AgentAuthority::default() };
-        let authority = new_agent_authority(&wanted, NOW).unwrap();
-        let wanted = certificate(&["server.dc1.consul", "localhost"]);
-        let issue = |authority: &AgentPair, key: &AgentPair| {
-            issue_agent_certificate(&authority.certificate, &key.private_key, &wanted, NOW)
+        let spec = AgentCaParams { lifetime: YEAR, ..AgentCaParams::default() };
+        let authority = new_agent_ca(&spec, NOW).unwrap();
+        let spec = certificate(&["server.dc1.consul", "localhost"]);
+        let issue = |authority: &CertAndKey, key: &CertAndKey| {
+            issue_agent_certificate(&authority.certificate, &key.private_key, &spec, NOW)
         };
         let signed = issue(&authority, &authority).unwrap();
         for name in ["server.dc1.consul", "localhost", "127.0.0.1"] {
-            assert!(holds(&authority, &signed, name), "{name}");
+            assert!(is_valid_for(&authority, &signed, name), "{name}");
         }
-        assert!(!holds(&authority, &signed, "client.dc1.consul"));
+        assert!(!is_valid_for(&authority, &signed, "client.dc1.consul"));
         assert!(matches!(issue(&authority, &signed), Err(SignError::KeyMismatch)));
     }
 
     #[test]
     fn name_constrained_ca_cannot_certify_other_domains() {
-        let wanted = AgentAuthority {
+        let spec = AgentCaParams {
             lifetime: YEAR,
             permitted_domains: vec!["consul".into(), "localhost".into()],
             uri: Some("spiffe://11111111-2222-3333-4444-555555555555.consul".into()),
-            ..AgentAuthority::default()
+            ..AgentCaParams::default()
         };
-        let authority = new_agent_authority(&wanted, NOW).unwrap();
+        let authority = new_agent_ca(&spec, NOW).unwrap();
         let signed = |names: &[&str]| {
             let (pem, key) = (&authority.certificate, &authority.private_key);
             issue_agent_certificate(pem, key, &certificate(names), NOW).unwrap()
         };
         let name = "server.dc1.consul";
-        assert!(holds(&authority, &signed(&[name, "localhost"]), name));
-        assert!(!holds(&authority, &signed(&[name, "bank.example"]), name));
+        assert!(is_valid_for(&authority, &signed(&[name, "localhost"]), name));
+        assert!(!is_valid_for(&authority, &signed(&[name, "bank.example"]), name));
     }
 }

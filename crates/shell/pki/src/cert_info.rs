@@ -27,7 +27,7 @@ pub enum CertificateError {
 
 /// Certificate fields reported by `/v1/connect/ca/roots` and the leaf endpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CertificateFacts {
+pub struct CertificateInfo {
     /// SHA-1 of the DER, lower-case hex pairs joined by colons: a root's `ID`.
     pub id: String,
     /// The lowest 64 bits of the serial number: a root's `SerialNumber`.
@@ -46,27 +46,27 @@ pub struct CertificateFacts {
 }
 
 /// Extracts the reported fields from the first certificate in `pem`.
-pub fn describe(pem: &str) -> Result<CertificateFacts, CertificateError> {
+pub fn describe(pem: &str) -> Result<CertificateInfo, CertificateError> {
     let der = first_certificate(pem)?;
     let certificate = parse(&der)?;
     let (private_key_type, private_key_bits) = key_kind(&certificate);
-    let serial = significant(certificate.raw_serial());
-    Ok(CertificateFacts {
+    let serial = strip_sign_byte(certificate.raw_serial());
+    Ok(CertificateInfo {
         id: fingerprint::certificate_id(&der),
         serial_number: serial.iter().fold(0, |number, byte| number << 8 | u64::from(*byte)),
         serial_hex: fingerprint::colon_hex(serial),
         signing_key_id: fingerprint::colon_hex(subject_key_identifier(&certificate)),
-        not_before: instant(certificate.validity().not_before.timestamp()),
-        not_after: instant(certificate.validity().not_after.timestamp()),
+        not_before: to_timestamp(certificate.validity().not_before.timestamp()),
+        not_after: to_timestamp(certificate.validity().not_after.timestamp()),
         private_key_type,
         private_key_bits,
     })
 }
 
 /// Returns `true` if the first certificate in `pem` expired before `now` (Unix seconds).
-pub(crate) fn has_ended(pem: &str, now: u64) -> bool {
+pub(crate) fn is_expired(pem: &str, now: u64) -> bool {
     let now = Timestamp::from_millis(now.saturating_mul(1_000));
-    describe(pem).is_ok_and(|facts| facts.not_after < now)
+    describe(pem).is_ok_and(|info| info.not_after < now)
 }
 
 /// Returns the DER of the first PEM block, which must be a certificate.
@@ -109,14 +109,14 @@ fn subject_key_identifier<'a>(certificate: &'a X509Certificate<'_>) -> &'a [u8] 
 }
 
 /// Strips the zero byte that DER prepends to an integer whose high bit is set.
-fn significant(integer: &[u8]) -> &[u8] {
+fn strip_sign_byte(integer: &[u8]) -> &[u8] {
     match integer {
         [0, rest @ ..] if !rest.is_empty() => rest,
         _ => integer,
     }
 }
 
-pub(crate) fn instant(unix_seconds: i64) -> Timestamp {
+pub(crate) fn to_timestamp(unix_seconds: i64) -> Timestamp {
     Timestamp(unix_seconds.saturating_mul(1_000_000_000))
 }
 
@@ -124,22 +124,22 @@ pub(crate) fn instant(unix_seconds: i64) -> Timestamp {
 mod tests {
     use super::*;
 
-    const OFFICIAL_ROOT: &str = include_str!("../tests/data/official_root.pem");
+    const CONSUL_ROOT: &str = include_str!("../tests/data/official_root.pem");
 
     #[test]
     fn describes_consul_root_like_consul_api() {
-        let facts = describe(OFFICIAL_ROOT).unwrap();
-        assert_eq!(facts.id, "a9:a3:d9:22:e7:b2:e4:b8:e1:c4:56:9a:c7:20:9d:b8:52:78:cc:b7");
-        assert_eq!(facts.serial_number, 7);
-        assert_eq!(facts.serial_hex, "07");
+        let info = describe(CONSUL_ROOT).unwrap();
+        assert_eq!(info.id, "a9:a3:d9:22:e7:b2:e4:b8:e1:c4:56:9a:c7:20:9d:b8:52:78:cc:b7");
+        assert_eq!(info.serial_number, 7);
+        assert_eq!(info.serial_hex, "07");
         assert_eq!(
-            facts.signing_key_id,
+            info.signing_key_id,
             "fb:f3:2d:66:90:8a:02:8d:6f:7c:d1:ed:b3:e2:fe:92:f7:2d:98:dc:21:77:25:bc:fb:6e:62:96:40:e0:26:ed"
         );
         // 2026-11-22T21:06:14Z and 2036-11-19T21:06:14Z
-        assert_eq!(facts.not_before, instant(1_795_381_574));
-        assert_eq!(facts.not_after, instant(1_795_381_574 + 3650 * 86_400));
-        assert_eq!((facts.private_key_type, facts.private_key_bits), ("ec", 256));
+        assert_eq!(info.not_before, to_timestamp(1_795_381_574));
+        assert_eq!(info.not_after, to_timestamp(1_795_381_574 + 3650 * 86_400));
+        assert_eq!((info.private_key_type, info.private_key_bits), ("ec", 256));
     }
 
     #[test]
@@ -153,8 +153,8 @@ mod tests {
 
     #[test]
     fn strips_sign_byte_from_serial() {
-        assert_eq!(significant(&[0, 0xff]), [0xff]);
-        assert_eq!(significant(&[0]), [0]);
-        assert_eq!(significant(&[7]), [7]);
+        assert_eq!(strip_sign_byte(&[0, 0xff]), [0xff]);
+        assert_eq!(strip_sign_byte(&[0]), [0]);
+        assert_eq!(strip_sign_byte(&[7]), [7]);
     }
 }

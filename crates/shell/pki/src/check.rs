@@ -49,12 +49,12 @@ pub(crate) fn trust_roots(ca_pems: &[String]) -> Result<RootCertStore, CaError> 
 }
 
 fn check_first(entry: usize, text: &str) -> Result<(), CaError> {
-    let because = |cause| match cause {
+    let to_error = |cause| match cause {
         CertificateError::NoPem => CaError::NoPem { entry },
         cause => CaError::Certificate { entry, cause },
     };
-    let der = cert_info::first_certificate(text).map_err(because)?;
-    cert_info::parse(&der).map(drop).map_err(because)
+    let der = cert_info::first_certificate(text).map_err(to_error)?;
+    cert_info::parse(&der).map(drop).map_err(to_error)
 }
 
 #[cfg(test)]
@@ -63,9 +63,9 @@ mod tests {
 
     use super::*;
 
-    const OFFICIAL_ROOT: &str = include_str!("../tests/data/official_root.pem");
+    const CONSUL_ROOT: &str = include_str!("../tests/data/official_root.pem");
 
-    fn refusal(entries: &[&str]) -> String {
+    fn error_message(entries: &[&str]) -> String {
         let entries: Vec<String> = entries.iter().map(|entry| (*entry).to_owned()).collect();
         check_ca_pems(&entries).unwrap_err().to_string()
     }
@@ -73,44 +73,44 @@ mod tests {
     #[test]
     fn accepts_consul_root_and_empty_list() {
         assert_eq!(check_ca_pems(&[]), Ok(()));
-        assert_eq!(check_ca_pems(&[OFFICIAL_ROOT.to_owned()]), Ok(()));
-        let padded = format!("from dc1\r\n{}\r\n", OFFICIAL_ROOT.replace('\n', "\r\n"));
-        assert_eq!(check_ca_pems(&[padded, OFFICIAL_ROOT.to_owned()]), Ok(()));
+        assert_eq!(check_ca_pems(&[CONSUL_ROOT.to_owned()]), Ok(()));
+        let padded = format!("from dc1\r\n{}\r\n", CONSUL_ROOT.replace('\n', "\r\n"));
+        assert_eq!(check_ca_pems(&[padded, CONSUL_ROOT.to_owned()]), Ok(()));
     }
 
     #[test]
     fn entry_without_pem_yields_consul_message() {
-        let sentence = "peering token invalid CA: no PEM-encoded data found";
-        assert_eq!(refusal(&[""]), sentence);
-        assert_eq!(refusal(&[OFFICIAL_ROOT, "not a certificate"]), sentence);
-        let cut_off = &OFFICIAL_ROOT[..200];
-        assert_eq!(refusal(&[cut_off]), sentence);
+        let expected = "peering token invalid CA: no PEM-encoded data found";
+        assert_eq!(error_message(&[""]), expected);
+        assert_eq!(error_message(&[CONSUL_ROOT, "not a certificate"]), expected);
+        let truncated = &CONSUL_ROOT[..200];
+        assert_eq!(error_message(&[truncated]), expected);
         let not_base64 = "-----BEGIN CERTIFICATE-----\n%%%%\n-----END CERTIFICATE-----\n";
-        assert_eq!(refusal(&[not_base64]), sentence);
+        assert_eq!(error_message(&[not_base64]), expected);
     }
 
     #[test]
     fn errors_name_entry_and_cause_on_one_line() {
         let key = "-----BEGIN EC PRIVATE KEY-----\nAAAA\n-----END EC PRIVATE KEY-----\n";
         assert_eq!(
-            refusal(&[OFFICIAL_ROOT, key]),
+            error_message(&[CONSUL_ROOT, key]),
             "peering token invalid CA: entry 2: the first PEM block is \"EC PRIVATE KEY\", \
              it must be \"CERTIFICATE\""
         );
         let junk = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n";
-        let text = refusal(&[junk]);
+        let text = error_message(&[junk]);
         assert!(text.starts_with("peering token invalid CA: entry 1: not an X.509"), "{text}");
         assert_eq!(text.lines().count(), 1);
-        assert!(refusal(&[&format!("{OFFICIAL_ROOT}{junk}")]).contains("entry 1"));
+        assert!(error_message(&[&format!("{CONSUL_ROOT}{junk}")]).contains("entry 1"));
     }
 
     #[test]
     fn rejects_trailing_bytes() {
         // The certificate's last line is a complete base64 group, so four more characters add three
         // bytes.
-        let longer = OFFICIAL_ROOT.replace("\n-----END", "\nAAAA\n-----END");
+        let longer = CONSUL_ROOT.replace("\n-----END", "\nAAAA\n-----END");
         assert_eq!(
-            refusal(&[&longer]),
+            error_message(&[&longer]),
             "peering token invalid CA: entry 1: 3 bytes follow the certificate in its PEM block"
         );
     }
@@ -128,9 +128,9 @@ mod tests {
         }
 
         #[test]
-        fn corrupted_certificate_never_panics(position in 0..OFFICIAL_ROOT.len(), with in "[A-Za-z0-9+/=\n -]") {
-            let mut text = OFFICIAL_ROOT.to_owned();
-            text.replace_range(position..=position, &with);
+        fn corrupted_certificate_never_panics(position in 0..CONSUL_ROOT.len(), replacement in "[A-Za-z0-9+/=\n -]") {
+            let mut text = CONSUL_ROOT.to_owned();
+            text.replace_range(position..=position, &replacement);
             let _ = check_ca_pems(&[text]);
         }
     }

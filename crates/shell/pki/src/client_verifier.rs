@@ -12,19 +12,19 @@ use rustls::{
     server::danger::{ClientCertVerified, ClientCertVerifier},
 };
 
-use crate::{cert_info, server_verifier::valid_at};
+use crate::{cert_info, server_verifier::check_validity};
 
 #[derive(Debug)]
-pub(crate) struct TrustedClients {
-    pub(crate) signed: Arc<dyn ClientCertVerifier>,
+pub(crate) struct CaFileClientVerifier {
+    pub(crate) inner: Arc<dyn ClientCertVerifier>,
     /// Certificates that a client may present directly. The holder of such a key could issue a
     /// client certificate anyway.
-    pub(crate) shown: Vec<CertificateDer<'static>>,
+    pub(crate) pinned: Vec<CertificateDer<'static>>,
 }
 
-impl ClientCertVerifier for TrustedClients {
+impl ClientCertVerifier for CaFileClientVerifier {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.signed.root_hint_subjects()
+        self.inner.root_hint_subjects()
     }
 
     fn verify_client_cert(
@@ -33,10 +33,12 @@ impl ClientCertVerifier for TrustedClients {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        if self.shown.iter().any(|shown| **shown == **end_entity) && is_for_clients(end_entity) {
-            return valid_at(end_entity, now).map(|()| ClientCertVerified::assertion());
+        if self.pinned.iter().any(|pinned| **pinned == **end_entity)
+            && allows_client_auth(end_entity)
+        {
+            return check_validity(end_entity, now).map(|()| ClientCertVerified::assertion());
         }
-        self.signed.verify_client_cert(end_entity, intermediates, now)
+        self.inner.verify_client_cert(end_entity, intermediates, now)
     }
 
     fn verify_tls12_signature(
@@ -45,7 +47,7 @@ impl ClientCertVerifier for TrustedClients {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.signed.verify_tls12_signature(message, certificate, signature)
+        self.inner.verify_tls12_signature(message, certificate, signature)
     }
 
     fn verify_tls13_signature(
@@ -54,17 +56,17 @@ impl ClientCertVerifier for TrustedClients {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.signed.verify_tls13_signature(message, certificate, signature)
+        self.inner.verify_tls13_signature(message, certificate, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.signed.supported_verify_schemes()
+        self.inner.supported_verify_schemes()
     }
 }
 
 /// Returns `true` if the certificate has no extended key usage, or one that permits client
 /// authentication.
-fn is_for_clients(certificate: &CertificateDer<'_>) -> bool {
+fn allows_client_auth(certificate: &CertificateDer<'_>) -> bool {
     let Ok(certificate) = cert_info::parse(certificate) else { return false };
     let usage = certificate.extended_key_usage();
     usage.is_ok_and(|usage| usage.is_none_or(|usage| usage.value.any || usage.value.client_auth))

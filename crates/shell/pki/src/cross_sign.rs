@@ -33,14 +33,14 @@ const MAX_CHAIN: usize = 6;
 ///
 /// # Errors
 /// On failure, `new` is left unchanged.
-pub fn vouch(
+pub fn attach_cross_signed(
     old: &CaRoot,
     old_key: &Secret<String>,
     new: &mut CaRoot,
     now: u64,
 ) -> Result<(), SignError> {
     let copy = cross_sign(new, old, old_key, now)?;
-    let earlier = old.intermediate_certs.iter().filter(|pem| !cert_info::has_ended(pem, now));
+    let earlier = old.intermediate_certs.iter().filter(|pem| !cert_info::is_expired(pem, now));
     new.intermediate_certs =
         std::iter::once(copy).chain(earlier.cloned()).take(MAX_CHAIN).collect();
     Ok(())
@@ -60,11 +60,11 @@ pub(crate) fn cross_sign(
     let root = cert_info::parse(&der)?;
     let mut params = CertificateParams::default();
     params.distinguished_name = subject(root.subject()).ok_or(SignError::Subject)?;
-    params.custom_extensions = root.extensions().iter().filter_map(copied).collect();
+    params.custom_extensions = root.extensions().iter().filter_map(copy_extension).collect();
     params.use_authority_key_identifier_extension = true;
     let serial = fingerprint::random_serial(53).map_err(|_| SignError::Random)?;
     params.serial_number = Some(SerialNumber::from(serial));
-    validity::limit(&mut params, now, LIFETIME)
+    validity::set_period(&mut params, now, LIFETIME)
         .ok_or(SignError::Validity { now, seconds: LIFETIME.as_secs() })?;
     let key = SubjectPublicKeyInfo::from_der(root.public_key().raw)?;
     let signed = params.signed_by(&key, &issuer)?;
@@ -77,13 +77,13 @@ pub(crate) fn cross_sign(
 
 /// Copies an extension, except for the authority key identifier and URI name constraints.
 /// rustls-webpki rejects every service certificate below an intermediate that has the latter.
-fn copied(extension: &X509Extension<'_>) -> Option<CustomExtension> {
+fn copy_extension(extension: &X509Extension<'_>) -> Option<CustomExtension> {
     let value = match extension.parsed_extension() {
         ParsedExtension::AuthorityKeyIdentifier(_) => return None,
         ParsedExtension::NameConstraints(_) => name_constraints::without_uris(extension.value)?,
         _ => extension.value.to_vec(),
     };
-    let mut copy = CustomExtension::from_oid_content(&numbers(&extension.oid)?, value);
+    let mut copy = CustomExtension::from_oid_content(&oid_arcs(&extension.oid)?, value);
     copy.set_criticality(extension.critical);
     Some(copy)
 }
@@ -98,12 +98,12 @@ fn subject(name: &X509Name<'_>) -> Option<DistinguishedName> {
             Tag::Ia5String => DnValue::Ia5String(text.try_into().ok()?),
             _ => return None,
         };
-        subject.push(DnType::CustomDnType(numbers(attribute.attr_type())?), value);
+        subject.push(DnType::CustomDnType(oid_arcs(attribute.attr_type())?), value);
     }
     Some(subject)
 }
 
-fn numbers(oid: &Oid<'_>) -> Option<Vec<u64>> {
+fn oid_arcs(oid: &Oid<'_>) -> Option<Vec<u64>> {
     Some(oid.iter()?.collect())
 }
 

@@ -13,10 +13,10 @@ use crate::{pem, tls::provider, trust_certificates};
 /// Fails if none of the certificates is usable.
 pub fn https_client(
     ca_pem: &str,
-    machine: impl FnOnce() -> Vec<CertificateDer<'static>>,
+    system_roots: impl FnOnce() -> Vec<CertificateDer<'static>>,
 ) -> Result<Arc<ClientConfig>, Error> {
     let certificates = match ca_pem.is_empty() {
-        true => machine(),
+        true => system_roots(),
         false => pem::blocks(ca_pem).map(|block| block.contents.into()).collect(),
     };
     let builder = ClientConfig::builder_with_provider(Arc::new(provider()))

@@ -13,7 +13,7 @@ pub fn accept_any_server(
     builder: ConfigBuilder<ClientConfig, WantsVerifier>,
 ) -> ConfigBuilder<ClientConfig, WantsClientCert> {
     let algorithms = builder.crypto_provider().signature_verification_algorithms;
-    builder.dangerous().with_custom_certificate_verifier(Arc::new(AnyServer(algorithms)))
+    builder.dangerous().with_custom_certificate_verifier(Arc::new(NoVerification(algorithms)))
 }
 
 /// A verifier that accepts everything.
@@ -21,9 +21,9 @@ pub fn accept_any_server(
 /// The certificate may have a version or key that verifiers no longer support. Handshake signatures
 /// are not checked either, since they prove nothing without a trusted certificate.
 #[derive(Debug)]
-struct AnyServer(WebPkiSupportedAlgorithms);
+struct NoVerification(WebPkiSupportedAlgorithms);
 
-impl ServerCertVerifier for AnyServer {
+impl ServerCertVerifier for NoVerification {
     fn verify_server_cert(
         &self,
         _: &CertificateDer<'_>,

@@ -18,21 +18,23 @@ const ED25519: &str = "1.3.101.112";
 pub fn read_signing_key(text: &str) -> Option<SigningKey> {
     let block = pem::blocks(text).next()?;
     if block.label == pem::CERTIFICATE {
-        return key_of(cert_info::parse(&block.contents).ok()?.public_key());
+        return to_signing_key(cert_info::parse(&block.contents).ok()?.public_key());
     }
     let (_, key) = SubjectPublicKeyInfo::from_der(&block.contents).ok()?;
-    key_of(&key)
+    to_signing_key(&key)
 }
 
-fn key_of(key: &SubjectPublicKeyInfo<'_>) -> Option<SigningKey> {
-    let whole = |bytes: &[u8]| bytes.iter().copied().skip_while(|byte| *byte == 0).collect();
+fn to_signing_key(key: &SubjectPublicKeyInfo<'_>) -> Option<SigningKey> {
+    let strip_leading_zeros =
+        |bytes: &[u8]| bytes.iter().copied().skip_while(|byte| *byte == 0).collect();
     match key.parsed().ok()? {
-        PublicKey::RSA(rsa) => {
-            Some(SigningKey::Rsa { modulus: whole(rsa.modulus), exponent: whole(rsa.exponent) })
-        }
-        PublicKey::EC(point) => Some(SigningKey::Curve(point.data().to_vec())),
+        PublicKey::RSA(rsa) => Some(SigningKey::Rsa {
+            modulus: strip_leading_zeros(rsa.modulus),
+            exponent: strip_leading_zeros(rsa.exponent),
+        }),
+        PublicKey::EC(point) => Some(SigningKey::Ecdsa(point.data().to_vec())),
         _ if key.algorithm.algorithm.to_id_string() == ED25519 => {
-            Some(SigningKey::Edwards(key.subject_public_key.data.to_vec()))
+            Some(SigningKey::Ed25519(key.subject_public_key.data.to_vec()))
         }
         _ => None,
     }
@@ -41,14 +43,14 @@ fn key_of(key: &SubjectPublicKeyInfo<'_>) -> Option<SigningKey> {
 /// Verifies a JWT's signature. The key type restricts the accepted algorithms, regardless of the
 /// token's header.
 pub fn is_signed_by(jwt: &Jwt, key: &SigningKey) -> bool {
-    let (message, signature) = (jwt.signed.as_bytes(), &*jwt.signature);
+    let (message, signature) = (jwt.signing_input.as_bytes(), &*jwt.signature);
     match key {
         SigningKey::Rsa { modulus, exponent } => {
-            let Some(algorithm) = rsa(&jwt.algorithm) else { return false };
+            let Some(algorithm) = rsa_parameters(&jwt.algorithm) else { return false };
             let key = RsaPublicKeyComponents { n: modulus, e: exponent };
             key.verify(algorithm, message, signature).is_ok()
         }
-        SigningKey::Curve(point) => {
+        SigningKey::Ecdsa(point) => {
             let algorithm = match &*jwt.algorithm {
                 "ES256" => &signature::ECDSA_P256_SHA256_FIXED,
                 "ES384" => &signature::ECDSA_P384_SHA384_FIXED,
@@ -57,7 +59,7 @@ pub fn is_signed_by(jwt: &Jwt, key: &SigningKey) -> bool {
             };
             UnparsedPublicKey::new(algorithm, point).verify(message, signature).is_ok()
         }
-        SigningKey::Edwards(key) => {
+        SigningKey::Ed25519(key) => {
             jwt.algorithm == "EdDSA"
                 && UnparsedPublicKey::new(&signature::ED25519, key)
                     .verify(message, signature)
@@ -76,7 +78,7 @@ pub fn sign_rs256(key_pem: &str, message: &[u8]) -> Option<Vec<u8>> {
     Some(signed)
 }
 
-fn rsa(algorithm: &str) -> Option<&'static RsaParameters> {
+fn rsa_parameters(algorithm: &str) -> Option<&'static RsaParameters> {
     Some(match algorithm {
         "RS256" => &signature::RSA_PKCS1_2048_8192_SHA256,
         "RS384" => &signature::RSA_PKCS1_2048_8192_SHA384,
@@ -106,7 +108,7 @@ mod tests {
             algorithm: algorithm.to_owned(),
             key_id: None,
             claims: Value::Null,
-            signed: "header.claims".to_owned(),
+            signing_input: "header.claims".to_owned(),
             signature: signature.as_ref().to_vec(),
         };
         (jwt, key)
@@ -117,7 +119,7 @@ mod tests {
         let (jwt, key) = signed("ES256");
         assert!(is_signed_by(&jwt, &key));
         assert!(!is_signed_by(&jwt, &signed("ES256").1));
-        let changed = Jwt { signed: "header.others".to_owned(), ..jwt };
+        let changed = Jwt { signing_input: "header.others".to_owned(), ..jwt };
         assert!(!is_signed_by(&changed, &key));
     }
 
@@ -133,7 +135,7 @@ mod tests {
     #[test]
     fn reads_key_from_certificate() {
         let root = include_str!("../tests/data/official_root.pem");
-        assert!(matches!(read_signing_key(root), Some(SigningKey::Curve(_))));
+        assert!(matches!(read_signing_key(root), Some(SigningKey::Ecdsa(_))));
         assert_eq!(read_signing_key("nope"), None);
     }
 }

@@ -97,11 +97,11 @@ pub fn issue_server(
         SanType::DnsName(dns_name.as_str().try_into()?),
         SanType::URI(server_uri(datacenter, trust_domain).try_into()?),
     ];
-    validity::limit(&mut params, now, ttl)
+    validity::set_period(&mut params, now, ttl)
         .ok_or(SignError::Validity { now, seconds: ttl.as_secs() })?;
 
     let chain_pem = chain_pem(&params.signed_by(&key, &issuer)?, root, now);
-    let facts = describe(&chain_pem)?;
+    let info = describe(&chain_pem)?;
     let chain = pem::blocks(&chain_pem).map(|block| block.contents.into()).collect();
     Ok(ServerLeaf {
         chain_pem,
@@ -109,15 +109,15 @@ pub fn issue_server(
         private_key: Secret::new(key.serialize_pem()),
         server_name: dns_name,
         root_id: root.id.clone(),
-        serial_hex: facts.serial_hex,
-        not_before: facts.not_before,
-        not_after: facts.not_after,
+        serial_hex: info.serial_hex,
+        not_before: info.not_before,
+        not_after: info.not_after,
     })
 }
 
 /// The PEM of `leaf`, followed by the root's intermediates that have not expired at `now`.
 pub(crate) fn chain_pem(leaf: &Certificate, root: &CaRoot, now: u64) -> String {
-    let unexpired = root.intermediate_certs.iter().filter(|pem| !cert_info::has_ended(pem, now));
+    let unexpired = root.intermediate_certs.iter().filter(|pem| !cert_info::is_expired(pem, now));
     leaf.pem() + &unexpired.map(String::as_str).collect::<String>()
 }
 

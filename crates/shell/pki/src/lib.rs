@@ -54,23 +54,25 @@ mod https_client;
 mod jwt_key;
 
 pub use agent_tls::{
-    AgentAuthority, AgentCertificate, AgentPair, issue_agent_certificate, new_agent_authority,
+    AgentCaParams, AgentCertParams, CertAndKey, issue_agent_certificate, new_agent_ca,
 };
-pub use cert_info::{CertificateError, CertificateFacts, describe};
+pub use cert_info::{CertificateError, CertificateInfo, describe};
 pub use check::{CaError, check_ca_pems};
-pub use cross_sign::vouch;
+pub use cross_sign::attach_cross_signed;
 pub use https_client::https_client;
 pub use jwt_key::{is_signed_by, read_signing_key, sign_rs256};
 pub use leaf::{ServerLeaf, SignError, is_key_of, issue_server};
-pub use listener::{ListenerConfigs, ListenerRules, ListenerTls};
+pub use listener::{ListenerConfigs, ListenerSettings, ListenerTls};
 pub use name::{ServerNameError, peering_server_name, server_name, trust_domain};
 pub use operator::{ClientAuthority, OperatorChain, OperatorError, OperatorIdentity};
 pub use root::{NewRoot, RootError, new_root};
 pub use root_key::RootKeyError;
-pub use server_verifier::{refusal, trust_certificates};
+pub use server_verifier::{describe_verification_error, trust_certificates};
 pub use service_leaf::{
     IssueError, NewServiceKey, RequestError, ServiceLeaf, ServiceRequest, issue_service,
     request_service,
 };
-pub use service_tls::{Refused, ServiceIdentity, service_uri_of, sni, why_refused};
+pub use service_tls::{
+    PeerCertRejection, ServiceIdentity, describe_handshake_error, leaf_uri, sni,
+};
 pub use tls::{PeeringCertificate, TlsError, peering_client_config};

@@ -11,14 +11,14 @@ use rustls::{
 };
 
 use crate::{
-    client_verifier::TrustedClients,
+    client_verifier::CaFileClientVerifier,
     operator::{ClientAuthority, OperatorIdentity},
     tls::{self, PeeringCertificate, TlsError},
 };
 
 /// The operator's TLS settings for one listener.
 #[derive(Clone, Debug, Default)]
-pub struct ListenerRules {
+pub struct ListenerSettings {
     /// Certificate to present; defaults to the cluster's own.
     pub identity: Option<OperatorIdentity>,
     /// CAs that client certificates must chain to. `None` disables client authentication.
@@ -56,11 +56,11 @@ impl ListenerConfigs {
     /// # Errors
     /// Fails if no usable cipher suite remains, or a client CA set is empty.
     pub fn new(
-        https: &ListenerRules,
-        grpc: &ListenerRules,
+        https: &ListenerSettings,
+        grpc: &ListenerSettings,
         certificate: &Arc<PeeringCertificate>,
     ) -> Result<Self, TlsError> {
-        let peers = ListenerRules { identity: None, clients: None, ..grpc.clone() };
+        let peers = ListenerSettings { identity: None, clients: None, ..grpc.clone() };
         Ok(Self {
             https: server_config(https, certificate, &[tls::H2, b"http/1.1"])?,
             grpc: Arc::new(GrpcConfigs {
@@ -93,37 +93,37 @@ impl ListenerTls {
     /// because peers cannot be given a client certificate.
     pub fn grpc(&self, server_name: Option<&str>) -> Arc<ServerConfig> {
         let current = self.current.load();
-        let is_peer = server_name.is_some_and(|name| self.certificate.is_for(name));
+        let is_peer = server_name.is_some_and(|name| self.certificate.matches_server_name(name));
         Arc::clone(if is_peer { &current.grpc.peering } else { &current.grpc.others })
     }
 }
 
 fn server_config(
-    rules: &ListenerRules,
+    settings: &ListenerSettings,
     certificate: &Arc<PeeringCertificate>,
     protocols: &[&[u8]],
 ) -> Result<Arc<ServerConfig>, TlsError> {
-    let provider = Arc::new(provider(&rules.cipher_suites));
+    let provider = Arc::new(provider(&settings.cipher_suites));
     let versions: &[_] =
-        if rules.only_tls13 { &[&version::TLS13] } else { &[&version::TLS13, &version::TLS12] };
+        if settings.only_tls13 { &[&version::TLS13] } else { &[&version::TLS13, &version::TLS12] };
     let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
         .with_protocol_versions(versions)?;
-    let builder = match &rules.clients {
+    let builder = match &settings.clients {
         None => builder.with_no_client_auth(),
         Some(authority) => {
             let roots = Arc::new(authority.roots.clone());
             let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider).build();
-            builder.with_client_cert_verifier(Arc::new(TrustedClients {
-                signed: verifier.map_err(|_| TlsError::NoRoots)?,
-                shown: authority.certificates.clone(),
+            builder.with_client_cert_verifier(Arc::new(CaFileClientVerifier {
+                inner: verifier.map_err(|_| TlsError::NoRoots)?,
+                pinned: authority.certificates.clone(),
             }))
         }
     };
-    let shown: Arc<dyn ResolvesServerCert> = match &rules.identity {
+    let resolver: Arc<dyn ResolvesServerCert> = match &settings.identity {
         Some(identity) => identity.resolver(),
         None => Arc::<PeeringCertificate>::clone(certificate),
     };
-    let mut config = builder.with_cert_resolver(shown);
+    let mut config = builder.with_cert_resolver(resolver);
     config.alpn_protocols = protocols.iter().map(|protocol| protocol.to_vec()).collect();
     // Disable resumption, so that every connection sees the current certificate and has its own
     // verified.
@@ -136,12 +136,12 @@ fn server_config(
 /// empty.
 fn provider(names: &[&str]) -> CryptoProvider {
     let mut provider = tls::provider();
-    let named = |suite: &SupportedCipherSuite| {
+    let is_enabled = |suite: &SupportedCipherSuite| {
         let name = suite.suite().as_str();
         suite.tls13().is_some() || name.is_some_and(|name| names.contains(&name))
     };
     if !names.is_empty() {
-        provider.cipher_suites.retain(named);
+        provider.cipher_suites.retain(is_enabled);
     }
     provider
 }

@@ -27,11 +27,11 @@ struct Constraints<'a> {
 impl<'a> Constraints<'a> {
     /// Returns `None` if the DER is malformed.
     fn parse(content: &'a [u8]) -> Option<Self> {
-        let mut found = Self::default();
+        let mut parsed = Self::default();
         for (list, subtrees) in elements(content)? {
             let hosts = match list {
-                PERMITTED => &mut found.permitted,
-                EXCLUDED => &mut found.excluded,
+                PERMITTED => &mut parsed.permitted,
+                EXCLUDED => &mut parsed.excluded,
                 _ => return None,
             };
             let mut others = Vec::new();
@@ -42,17 +42,17 @@ impl<'a> Constraints<'a> {
                         hosts.push(std::str::from_utf8(host).ok()?);
                     }
                     (SEQUENCE, &[(kind, _)]) if kind != URI => {
-                        found.has_directory_names |= kind == DIRECTORY_NAME;
+                        parsed.has_directory_names |= kind == DIRECTORY_NAME;
                         others.extend(encode(SEQUENCE, subtree));
                     }
                     _ => return None,
                 }
             }
             if !others.is_empty() {
-                found.rest.extend(encode(list, &others));
+                parsed.rest.extend(encode(list, &others));
             }
         }
-        Some(found)
+        Some(parsed)
     }
 
     fn permits(&self, host: &str) -> bool {
@@ -98,7 +98,7 @@ fn remove_if(anchor: &mut TrustAnchor<'_>, is_met: impl Fn(&Constraints<'_>) -> 
 
 /// Returns the reason, if any, why this root could never verify a service certificate in
 /// `trust_domain`.
-pub(crate) fn obstacle(anchor: &TrustAnchor<'_>, trust_domain: &str) -> Option<String> {
+pub(crate) fn unusable_reason(anchor: &TrustAnchor<'_>, trust_domain: &str) -> Option<String> {
     let reason = match Constraints::parse(anchor.name_constraints.as_deref()?) {
         None => "its name constraints are malformed; issue it again".to_owned(),
         Some(constraints) if constraints.has_directory_names => {
@@ -125,13 +125,13 @@ pub(crate) fn without_uris(value: &[u8]) -> Option<Vec<u8>> {
 
 /// Splits DER into `(identifier octet, content)` pairs.
 fn elements(mut bytes: &[u8]) -> Option<Vec<(u8, &[u8])>> {
-    let mut found = Vec::new();
+    let mut parsed = Vec::new();
     while let Some(&tag) = bytes.first() {
         let (rest, element) = Any::from_der(bytes).ok()?;
-        found.push((tag, element.data));
+        parsed.push((tag, element.data));
         bytes = rest;
     }
-    Some(found)
+    Some(parsed)
 }
 
 fn encode(tag: u8, content: &[u8]) -> Vec<u8> {

@@ -76,8 +76,8 @@ impl OperatorChain {
         let (not_before, not_after) =
             (validity.not_before.timestamp(), validity.not_after.timestamp());
         Ok(Self {
-            not_before: cert_info::instant(not_before),
-            not_after: cert_info::instant(not_after),
+            not_before: cert_info::to_timestamp(not_before),
+            not_after: cert_info::to_timestamp(not_after),
             damaged,
             chain,
         })
@@ -136,8 +136,8 @@ impl ClientAuthority {
             return Err(OperatorError::NoCertificate);
         }
         self.certificates.extend_from_slice(&certificates);
-        let (added, left_out) = self.roots.add_parsable_certificates(certificates);
-        if added == 0 { Err(OperatorError::Authority) } else { Ok(left_out + damaged) }
+        let (added, ignored) = self.roots.add_parsable_certificates(certificates);
+        if added == 0 { Err(OperatorError::Authority) } else { Ok(ignored + damaged) }
     }
 
     pub fn is_empty(&self) -> bool {
@@ -169,13 +169,13 @@ mod tests {
 
     use super::*;
 
-    fn made() -> (String, String) {
+    fn self_signed() -> (String, String) {
         let Made { cert, signing_key } =
             generate_simple_self_signed(vec!["a.example".to_owned()]).unwrap();
         (cert.pem(), signing_key.serialize_pem())
     }
 
-    fn refusal(certificate: &str, key: &str) -> String {
+    fn error_message(certificate: &str, key: &str) -> String {
         let chain = match OperatorChain::from_pem(certificate.as_bytes()) {
             Ok(chain) => chain,
             Err(error) => return error.to_string(),
@@ -185,7 +185,7 @@ mod tests {
 
     #[test]
     fn loads_pair_from_separate_or_combined_files() {
-        let (certificate, key) = made();
+        let (certificate, key) = self_signed();
         let chain = OperatorChain::from_pem(certificate.as_bytes()).unwrap();
         assert!(chain.not_before.0 < chain.not_after.0);
         chain.with_key(key.as_bytes()).unwrap();
@@ -198,36 +198,38 @@ mod tests {
         let pair = include_str!("../tests/data/version-1.pem");
         OperatorChain::from_pem(pair.as_bytes()).unwrap().with_key(pair.as_bytes()).unwrap();
         let mismatch = "the private key does not belong to the certificate";
-        assert_eq!(refusal(pair, &made().1), mismatch);
+        assert_eq!(error_message(pair, &self_signed().1), mismatch);
     }
 
     #[test]
     fn damaged_blocks_are_counted() {
-        let ((one, _), (two, _)) = (made(), made());
-        let cut_off = format!("{one}{}", &two[..two.len() / 2]);
-        assert_eq!(OperatorChain::from_pem(cut_off.as_bytes()).unwrap().damaged, 1);
+        let ((one, _), (two, _)) = (self_signed(), self_signed());
+        let truncated = format!("{one}{}", &two[..two.len() / 2]);
+        assert_eq!(OperatorChain::from_pem(truncated.as_bytes()).unwrap().damaged, 1);
         assert_eq!(OperatorChain::from_pem(format!("{one}{two}").as_bytes()).unwrap().damaged, 0);
-        assert_eq!(ClientAuthority::new().add_pem(cut_off.as_bytes()).unwrap(), 1);
+        assert_eq!(ClientAuthority::new().add_pem(truncated.as_bytes()).unwrap(), 1);
     }
 
     #[test]
     fn rejects_invalid_pairs_with_reason() {
-        let ((certificate, key), (_, other)) = (made(), made());
+        let ((certificate, key), (_, other)) = (self_signed(), self_signed());
         assert_eq!(
-            refusal(&certificate, &other),
+            error_message(&certificate, &other),
             "the private key does not belong to the certificate"
         );
-        assert!(refusal(&key, &key).starts_with("there is no certificate in it"));
-        assert!(refusal(&certificate, &certificate).starts_with("there is no private key in it"));
+        assert!(error_message(&key, &key).starts_with("there is no certificate in it"));
+        assert!(
+            error_message(&certificate, &certificate).starts_with("there is no private key in it")
+        );
         let junk = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n";
-        assert!(refusal(junk, &key).starts_with("not an X.509 certificate"));
+        assert!(error_message(junk, &key).starts_with("not an X.509 certificate"));
         let junk = "-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n";
-        assert!(refusal(&certificate, junk).starts_with("the private key cannot be used"));
+        assert!(error_message(&certificate, junk).starts_with("the private key cannot be used"));
     }
 
     #[test]
     fn add_pem_counts_unusable_certificates() {
-        let ((one, key), (two, _)) = (made(), made());
+        let ((one, key), (two, _)) = (self_signed(), self_signed());
         let mut authority = ClientAuthority::new();
         assert!(authority.is_empty());
         assert_eq!(authority.add_pem(format!("{one}{two}").as_bytes()).unwrap(), 0);
@@ -243,7 +245,7 @@ mod tests {
         fn arbitrary_bytes_never_panic(bytes: Vec<u8>) {
             let _ = OperatorChain::from_pem(&bytes);
             let _ = ClientAuthority::new().add_pem(&bytes);
-            let (certificate, _) = made();
+            let (certificate, _) = self_signed();
             let chain = OperatorChain::from_pem(certificate.as_bytes()).unwrap();
             prop_assert!(chain.with_key(&bytes).is_err());
         }

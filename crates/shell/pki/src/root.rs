@@ -25,7 +25,7 @@ use crate::{
 };
 
 /// The name that Consul gives its root.
-const NAME: &str = "Consul CA Primary Cert";
+const ROOT_NAME: &str = "Consul CA Primary Cert";
 
 /// A newly created root and its private key.
 #[derive(Clone, Debug)]
@@ -58,7 +58,7 @@ pub enum RootError {
     Describe(#[from] CertificateError),
     /// TLS clients would reject the certificate as a trust anchor.
     #[error("the root certificate is unusable: {0}")]
-    Unfit(String),
+    Unusable(String),
     /// Certificates issued by the root would not chain to it.
     #[error("the root certificate cannot sign: {0}")]
     CannotSign(#[from] SignError),
@@ -66,7 +66,7 @@ pub enum RootError {
     #[error(
         "the root certificate is not a CA: it needs the basic constraint CA:TRUE, and keyCertSign if it restricts key usage"
     )]
-    NoCa,
+    NotCa,
     #[error("the private key does not belong to the root certificate")]
     KeyMismatch,
     /// The certificate is expired or not yet valid.
@@ -94,26 +94,26 @@ pub fn new_root(cluster_id: &str, settings: &CaSettings, now: u64) -> Result<New
         None => RootKey::generate(settings.key_kind)?,
     };
     let certificate = match &settings.root_cert {
-        Some(certificate) => adopt(certificate, &key, &trust_domain(&cluster_id), now)?,
+        Some(certificate) => import_root(certificate, &key, &trust_domain(&cluster_id), now)?,
         None => {
             let lifetime = settings.root_cert_ttl.to_std().unwrap_or_default();
             params(&cluster_id, &key, lifetime, now)?.self_signed(&key.pair)?.pem()
         }
     };
-    let facts = describe(&certificate)?;
+    let info = describe(&certificate)?;
     let root = CaRoot {
-        id: facts.id,
-        name: NAME.to_owned(),
-        serial_number: facts.serial_number,
-        signing_key_id: facts.signing_key_id,
+        id: info.id,
+        name: ROOT_NAME.to_owned(),
+        serial_number: info.serial_number,
+        signing_key_id: info.signing_key_id,
         external_trust_domain: cluster_id,
-        not_before: facts.not_before,
-        not_after: facts.not_after,
+        not_before: info.not_before,
+        not_after: info.not_after,
         root_cert: certificate,
         intermediate_certs: Vec::new(),
         active: true,
-        private_key_type: facts.private_key_type.to_owned(),
-        private_key_bits: facts.private_key_bits,
+        private_key_type: info.private_key_type.to_owned(),
+        private_key_bits: info.private_key_bits,
         create_index: 0,
         modify_index: 0,
     };
@@ -125,12 +125,17 @@ pub fn new_root(cluster_id: &str, settings: &CaSettings, now: u64) -> Result<New
 
 /// Validates the operator's root and returns only its first certificate, because the result is
 /// included in every peering token.
-fn adopt(text: &str, key: &RootKey, trust_domain: &str, now: u64) -> Result<String, RootError> {
+fn import_root(
+    text: &str,
+    key: &RootKey,
+    trust_domain: &str,
+    now: u64,
+) -> Result<String, RootError> {
     let der = cert_info::first_certificate(text)?;
     let certificate = cert_info::parse(&der)?;
     let usage = certificate.key_usage().ok().flatten();
     if !certificate.is_ca() || usage.is_some_and(|usage| !usage.value.key_cert_sign()) {
-        return Err(RootError::NoCa);
+        return Err(RootError::NotCa);
     }
     if !key.is_key_of(&certificate) {
         return Err(RootError::KeyMismatch);
@@ -140,12 +145,12 @@ fn adopt(text: &str, key: &RootKey, trust_domain: &str, now: u64) -> Result<Stri
     if !(from..=until).contains(&i64::try_from(now).unwrap_or(i64::MAX)) {
         return Err(RootError::Expired { from, until, now });
     }
-    let unfit = |error: rustls::Error| RootError::Unfit(error.to_string());
+    let unusable = |error: rustls::Error| RootError::Unusable(error.to_string());
     let mut store = RootCertStore::empty();
-    store.add(der.as_slice().into()).map_err(unfit)?;
-    let obstacle = |anchor| name_constraints::obstacle(anchor, trust_domain);
-    if let Some(reason) = store.roots.iter().find_map(obstacle) {
-        return Err(RootError::Unfit(reason));
+    store.add(der.as_slice().into()).map_err(unusable)?;
+    let constraint_error = |anchor| name_constraints::unusable_reason(anchor, trust_domain);
+    if let Some(reason) = store.roots.iter().find_map(constraint_error) {
+        return Err(RootError::Unusable(reason));
     }
     Ok(pem::encode(pem::CERTIFICATE, der))
 }
@@ -178,7 +183,7 @@ fn params(
     // The API reports the serial as a JSON number, and 53 bits are exact in every JSON parser.
     let serial = fingerprint::random_serial(53).map_err(random)?;
     params.serial_number = Some(SerialNumber::from(serial));
-    validity::limit(&mut params, now, lifetime).ok_or(RootError::Validity(now))?;
+    validity::set_period(&mut params, now, lifetime).ok_or(RootError::Validity(now))?;
     Ok(params)
 }
 

@@ -31,16 +31,16 @@ pub fn trust_certificates(
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(certificates.iter().cloned());
     let provider = Arc::clone(builder.crypto_provider());
-    let signed = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider)
+    let chain_verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider)
         .build()
         .map_err(|_| Error::InvalidCertificate(CertificateError::BadEncoding))?;
-    let verifier = Arc::new(Trusted { signed, shown: certificates });
+    let verifier = Arc::new(CaFileVerifier { inner: chain_verifier, pinned: certificates });
     Ok(builder.dangerous().with_custom_certificate_verifier(verifier))
 }
 
 /// Describes a server certificate error, in Go's wording where it has one, with a hint. Returns
 /// `None` for other handshake failures.
-pub fn refusal(error: &Error) -> Option<String> {
+pub fn describe_verification_error(error: &Error) -> Option<String> {
     let Error::InvalidCertificate(cause) = error else { return None };
     let text = match cause {
         // A CA certificate presented as the leaf, as from `openssl req -x509`, is reported as
@@ -75,28 +75,28 @@ pub fn refusal(error: &Error) -> Option<String> {
 }
 
 /// Checks that `now` is within the certificate's validity period.
-pub(crate) fn valid_at(end_entity: &CertificateDer<'_>, now: UnixTime) -> Result<(), Error> {
-    let wrong = Error::InvalidCertificate;
+pub(crate) fn check_validity(end_entity: &CertificateDer<'_>, now: UnixTime) -> Result<(), Error> {
+    let invalid = Error::InvalidCertificate;
     let certificate =
-        cert_info::parse(end_entity).map_err(|_| wrong(CertificateError::BadEncoding))?;
+        cert_info::parse(end_entity).map_err(|_| invalid(CertificateError::BadEncoding))?;
     let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
     if now < certificate.validity().not_before.timestamp() {
-        return Err(wrong(CertificateError::NotValidYet));
+        return Err(invalid(CertificateError::NotValidYet));
     }
     if now > certificate.validity().not_after.timestamp() {
-        return Err(wrong(CertificateError::Expired));
+        return Err(invalid(CertificateError::Expired));
     }
     Ok(())
 }
 
 #[derive(Debug)]
-struct Trusted {
-    signed: Arc<WebPkiServerVerifier>,
+struct CaFileVerifier {
+    inner: Arc<WebPkiServerVerifier>,
     /// Certificates that a server may present directly.
-    shown: Vec<CertificateDer<'static>>,
+    pinned: Vec<CertificateDer<'static>>,
 }
 
-impl ServerCertVerifier for Trusted {
+impl ServerCertVerifier for CaFileVerifier {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -105,17 +105,17 @@ impl ServerCertVerifier for Trusted {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let signed = self.signed.verify_server_cert(
+        let result = self.inner.verify_server_cert(
             end_entity,
             intermediates,
             server_name,
             ocsp_response,
             now,
         );
-        if signed.is_ok() || !self.shown.iter().any(|shown| **shown == **end_entity) {
-            return signed;
+        if result.is_ok() || !self.pinned.iter().any(|pinned| **pinned == **end_entity) {
+            return result;
         }
-        valid_at(end_entity, now)?;
+        check_validity(end_entity, now)?;
         verify_server_name(&ParsedCertificate::try_from(end_entity)?, server_name)?;
         Ok(ServerCertVerified::assertion())
     }
@@ -126,7 +126,7 @@ impl ServerCertVerifier for Trusted {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.signed.verify_tls12_signature(message, certificate, signature)
+        self.inner.verify_tls12_signature(message, certificate, signature)
     }
 
     fn verify_tls13_signature(
@@ -135,11 +135,11 @@ impl ServerCertVerifier for Trusted {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.signed.verify_tls13_signature(message, certificate, signature)
+        self.inner.verify_tls13_signature(message, certificate, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.signed.supported_verify_schemes()
+        self.inner.supported_verify_schemes()
     }
 }
 
@@ -153,39 +153,40 @@ mod tests {
 
     /// Creates a self-signed CA with a DNS SAN, like `openssl req -x509 -addext
     /// subjectAltName=DNS:a.example`.
-    fn own(name: &str) -> CertificateDer<'static> {
+    fn self_signed(name: &str) -> CertificateDer<'static> {
         let mut params = CertificateParams::new(vec![name.to_owned()]).unwrap();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.self_signed(&KeyPair::generate().unwrap()).unwrap().der().clone()
     }
 
-    fn verdict(
+    fn verify(
         trusted: &CertificateDer<'static>,
-        shown: &CertificateDer<'static>,
+        presented: &CertificateDer<'static>,
         name: &str,
         year: u64,
     ) -> Result<(), String> {
         let provider = Arc::new(crate::tls::provider());
         let mut roots = RootCertStore::empty();
         roots.add(trusted.clone()).unwrap();
-        let signed =
+        let chain_verifier =
             WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider).build().unwrap();
-        let verifier = Trusted { signed, shown: vec![trusted.clone()] };
+        let verifier = CaFileVerifier { inner: chain_verifier, pinned: vec![trusted.clone()] };
         let name = ServerName::try_from(name.to_owned()).unwrap();
         let now = UnixTime::since_unix_epoch(Duration::from_secs((year - 1970) * 31_557_600));
-        let verdict = verifier.verify_server_cert(shown, &[], &name, &[], now);
-        verdict.map(|_| ()).map_err(|error| refusal(&error).unwrap())
+        let result = verifier.verify_server_cert(presented, &[], &name, &[], now);
+        result.map(|_| ()).map_err(|error| describe_verification_error(&error).unwrap())
     }
 
     #[test]
     fn pinned_certificate_is_checked_for_name_and_validity() {
-        let (own, other) = (own("a.example"), own("a.example"));
-        assert_eq!(verdict(&own, &own, "a.example", 2026), Ok(()));
-        let refused = |shown, name, year| verdict(&own, shown, name, year).unwrap_err();
-        assert!(refused(&own, "b.example", 2026).contains("valid for"), "name");
-        assert!(refused(&own, "a.example", 5000).contains("has expired"), "late");
-        assert!(refused(&own, "a.example", 1971).contains("not yet valid"), "early");
-        let text = refused(&other, "a.example", 2026);
+        let (self_signed, other) = (self_signed("a.example"), self_signed("a.example"));
+        assert_eq!(verify(&self_signed, &self_signed, "a.example", 2026), Ok(()));
+        let error_for =
+            |presented, name, year| verify(&self_signed, presented, name, year).unwrap_err();
+        assert!(error_for(&self_signed, "b.example", 2026).contains("valid for"), "name");
+        assert!(error_for(&self_signed, "a.example", 5000).contains("has expired"), "late");
+        assert!(error_for(&self_signed, "a.example", 1971).contains("not yet valid"), "early");
+        let text = error_for(&other, "a.example", 2026);
         let expected =
             "failed to verify certificate: x509: certificate signed by unknown authority; ";
         assert!(text.starts_with(expected), "{text}");

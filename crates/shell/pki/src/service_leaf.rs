@@ -23,7 +23,7 @@ use crate::{
     pem, validity,
 };
 
-const REQUEST: &str = "CERTIFICATE REQUEST";
+const CSR_LABEL: &str = "CERTIFICATE REQUEST";
 
 /// A new service key and its CSR. The key stays on the agent; the CSR is sent to the leader.
 #[derive(Clone, Debug)]
@@ -70,18 +70,18 @@ pub enum RequestError {
     Names,
     /// The URI is not a service identity.
     #[error("the certificate request names {0:?}, which is not a service")]
-    NoService(String),
+    NotAService(String),
 }
 
 /// An error issuing a service certificate.
 #[derive(Debug, thiserror::Error)]
 pub enum IssueError {
     /// The request is for another cluster.
-    #[error("the request is for trust domain {asked:?}, this cluster's is {ours:?}")]
-    TrustDomain { asked: String, ours: String },
+    #[error("the request is for trust domain {requested:?}, this cluster's is {expected:?}")]
+    TrustDomain { requested: String, expected: String },
     /// The request is for another datacenter.
-    #[error("the request is for datacenter {asked:?}, this is {ours:?}")]
-    Datacenter { asked: String, ours: String },
+    #[error("the request is for datacenter {requested:?}, this is {expected:?}")]
+    Datacenter { requested: String, expected: String },
     /// The root has expired, so no verifier would accept the leaf.
     #[error("the CA root has expired: set another with `consul connect ca set-config`")]
     RootExpired,
@@ -120,7 +120,7 @@ impl ServiceRequest {
     /// # Errors
     /// Fails unless the CSR is validly signed and identifies exactly one service.
     pub fn read(csr_pem: &str) -> Result<Self, RequestError> {
-        let block = pem::blocks(csr_pem).next().filter(|block| block.label == REQUEST);
+        let block = pem::blocks(csr_pem).next().filter(|block| block.label == CSR_LABEL);
         let block = block.ok_or(RequestError::Unreadable)?;
         let (rest, request) = X509CertificationRequest::from_der(&block.contents)
             .map_err(|_| RequestError::Unreadable)?;
@@ -140,7 +140,7 @@ impl ServiceRequest {
         }
         let [uri] = uris[..] else { return Err(RequestError::Names) };
         let Some(SpiffeId::Service(service)) = SpiffeId::parse(uri) else {
-            return Err(RequestError::NoService(uri.chars().take(255).collect()));
+            return Err(RequestError::NotAService(uri.chars().take(255).collect()));
         };
         let key = request.certification_request_info.subject_pki.raw.to_vec();
         Ok(Self { service, uri: uri.to_owned(), key })
@@ -167,16 +167,16 @@ pub fn issue_service(
     now: u64,
     ttl: Duration,
 ) -> Result<ServiceLeaf, IssueError> {
-    let ServiceId { host, datacenter: asked, .. } = &request.service;
-    let ours = trust_domain(&root.external_trust_domain);
-    if !host.eq_ignore_ascii_case(&ours) {
-        return Err(IssueError::TrustDomain { asked: host.to_string(), ours });
+    let ServiceId { host, datacenter: requested, .. } = &request.service;
+    let expected = trust_domain(&root.external_trust_domain);
+    if !host.eq_ignore_ascii_case(&expected) {
+        return Err(IssueError::TrustDomain { requested: host.to_string(), expected });
     }
-    if !asked.eq_ignore_ascii_case(datacenter) {
-        let (asked, ours) = (asked.to_string(), datacenter.to_owned());
-        return Err(IssueError::Datacenter { asked, ours });
+    if !requested.eq_ignore_ascii_case(datacenter) {
+        let (requested, expected) = (requested.to_string(), datacenter.to_owned());
+        return Err(IssueError::Datacenter { requested, expected });
     }
-    if cert_info::has_ended(&root.root_cert, now) {
+    if cert_info::is_expired(&root.root_cert, now) {
         return Err(IssueError::RootExpired);
     }
     Ok(sign(root, root_key, request, now, ttl)?)
@@ -193,17 +193,17 @@ fn sign(
     let key = SubjectPublicKeyInfo::from_der(&request.key)?;
     let mut params = leaf::params(&key)?;
     params.subject_alt_names = vec![SanType::URI(request.uri.as_str().try_into()?)];
-    validity::limit(&mut params, now, ttl)
+    validity::set_period(&mut params, now, ttl)
         .ok_or(SignError::Validity { now, seconds: ttl.as_secs() })?;
     let chain_pem = leaf::chain_pem(&params.signed_by(&key, &issuer)?, root, now);
-    let facts = describe(&chain_pem)?;
+    let info = describe(&chain_pem)?;
     Ok(ServiceLeaf {
         chain_pem,
         uri: request.uri.clone(),
         root_id: root.id.clone(),
-        serial_hex: facts.serial_hex,
-        not_before: facts.not_before,
-        not_after: facts.not_after,
+        serial_hex: info.serial_hex,
+        not_before: info.not_before,
+        not_after: info.not_after,
     })
 }
 

@@ -45,7 +45,7 @@ pub struct ServiceIdentity {
 /// The reason for rejecting a peer's certificate. It is logged locally; the peer sees only a TLS
 /// alert.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Refused {
+pub enum PeerCertRejection {
     /// The certificate does not have exactly one valid SPIFFE URI.
     #[error("the certificate does not name exactly one SPIFFE URI")]
     NoIdentity,
@@ -54,7 +54,7 @@ pub enum Refused {
     UnknownCluster(String),
     /// The server's identity is not among the expected ones.
     #[error("the server identified as {0:?}, which is not the requested service")]
-    NotCalled(String),
+    UnexpectedIdentity(String),
 }
 
 impl ServiceIdentity {
@@ -69,7 +69,7 @@ impl ServiceIdentity {
             .collect();
         let key = PrivateKeyDer::from_pem_slice(private_key.expose().as_bytes())
             .map_err(|_| TlsError::Key)?;
-        let uri = service_uri_of(&chain).ok_or(Error::NoCertificatesPresented)?;
+        let uri = leaf_uri(&chain).ok_or(Error::NoCertificatesPresented)?;
         let certified = CertifiedKey::from_der(chain, key, &provider())?;
         Ok(Self { certified: Arc::new(certified), uri: uri.into() })
     }
@@ -84,14 +84,14 @@ impl ServiceIdentity {
     /// Clients must present a certificate from one of `bundles`. A peer's bundle covers only its
     /// trust domain and exported partition; the local bundle (without a peer name) covers all
     /// partitions. Unparsable roots are skipped. This only authenticates; authorize the caller
-    /// using [`service_uri_of`].
+    /// using [`leaf_uri`].
     ///
     /// # Errors
     /// Fails if rustls rejects the provider's cipher suites.
     pub fn server_config(&self, bundles: &[&TrustBundle]) -> Result<Arc<ServerConfig>, TlsError> {
         let provider = Arc::new(provider());
-        let clusters = bundles.iter().filter_map(|bundle| Cluster::new(bundle, &provider));
-        let verifier = Callers {
+        let clusters = bundles.iter().filter_map(|bundle| ClusterVerifier::new(bundle, &provider));
+        let verifier = DownstreamVerifier {
             clusters: clusters.collect(),
             algorithms: provider.signature_verification_algorithms,
         };
@@ -117,7 +117,7 @@ impl ServiceIdentity {
         ids: &[Str],
     ) -> Result<Arc<ClientConfig>, TlsError> {
         let provider = Arc::new(provider());
-        let verifier = Called {
+        let verifier = UpstreamVerifier {
             roots: roots(bundle).ok_or(TlsError::NoRoots)?,
             trust_domain: bundle.trust_domain.clone(),
             ids: ids.to_vec(),
@@ -151,7 +151,7 @@ impl fmt::Debug for ServiceIdentity {
 }
 
 /// Returns the URI SAN of a verified chain's leaf, if it has exactly one.
-pub fn service_uri_of(chain: &[CertificateDer<'_>]) -> Option<String> {
+pub fn leaf_uri(chain: &[CertificateDer<'_>]) -> Option<String> {
     let certificate = cert_info::parse(chain.first()?).ok()?;
     let names = certificate.subject_alternative_name().ok()??;
     let mut uris = names.value.general_names.iter().filter_map(|name| match name {
@@ -165,17 +165,17 @@ pub fn service_uri_of(chain: &[CertificateDer<'_>]) -> Option<String> {
 /// Returns the SNI for an upstream. A name that is invalid in DNS results in no SNI being sent,
 /// which sidecars do not require.
 pub fn sni(name: &str) -> ServerName<'static> {
-    let nameless = ServerName::IpAddress(IpAddr::V4(Ipv4Addr::from([127, 0, 0, 1])));
-    ServerName::try_from(name.to_ascii_lowercase()).unwrap_or(nameless)
+    let no_sni = ServerName::IpAddress(IpAddr::V4(Ipv4Addr::from([127, 0, 0, 1])));
+    ServerName::try_from(name.to_ascii_lowercase()).unwrap_or(no_sni)
 }
 
-/// Describes a handshake failure, using the [`Refused`] message if there is one and rustls's
+/// Describes a handshake failure, using the [`PeerCertRejection`] message if there is one and rustls's
 /// otherwise.
-pub fn why_refused(error: &io::Error) -> String {
+pub fn describe_handshake_error(error: &io::Error) -> String {
     let inner = error.get_ref().and_then(|inner| inner.downcast_ref::<Error>());
     match inner {
-        Some(Error::InvalidCertificate(CertificateError::Other(OtherError(why)))) => {
-            why.to_string()
+        Some(Error::InvalidCertificate(CertificateError::Other(OtherError(reason)))) => {
+            reason.to_string()
         }
         _ => error.to_string(),
     }
@@ -183,7 +183,7 @@ pub fn why_refused(error: &io::Error) -> String {
 
 /// A verifier for the services of one cluster.
 #[derive(Debug)]
-struct Cluster {
+struct ClusterVerifier {
     trust_domain: Str,
     /// `None` covers all partitions.
     partition: Option<Str>,
@@ -192,21 +192,21 @@ struct Cluster {
 
 /// Verifies the certificates of downstream clients.
 #[derive(Debug)]
-struct Callers {
-    clusters: Vec<Cluster>,
+struct DownstreamVerifier {
+    clusters: Vec<ClusterVerifier>,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
 /// Verifies the certificate of an upstream server.
 #[derive(Debug)]
-struct Called {
+struct UpstreamVerifier {
     roots: RootCertStore,
     trust_domain: Str,
     ids: Vec<Str>,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
-impl Cluster {
+impl ClusterVerifier {
     fn new(bundle: &TrustBundle, provider: &Arc<CryptoProvider>) -> Option<Self> {
         let roots = Arc::new(roots(bundle)?);
         let verifier = WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(provider))
@@ -220,16 +220,16 @@ impl Cluster {
         Some(Self { trust_domain: bundle.trust_domain.clone(), partition, verifier })
     }
 
-    fn has(&self, service: &ServiceId) -> bool {
+    fn covers(&self, service: &ServiceId) -> bool {
         self.trust_domain.eq_ignore_ascii_case(&service.host)
             && self
                 .partition
                 .as_ref()
-                .is_none_or(|own| own.eq_ignore_ascii_case(&service.partition))
+                .is_none_or(|partition| partition.eq_ignore_ascii_case(&service.partition))
     }
 }
 
-impl ClientCertVerifier for Callers {
+impl ClientCertVerifier for DownstreamVerifier {
     /// Sends no hints, because they would reveal the trusted clusters to unauthenticated clients.
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         &[]
@@ -241,13 +241,15 @@ impl ClientCertVerifier for Callers {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        let uri = service_uri_of(std::slice::from_ref(leaf))
-            .ok_or_else(|| refuse(Refused::NoIdentity))?;
+        let uri = leaf_uri(std::slice::from_ref(leaf))
+            .ok_or_else(|| reject(PeerCertRejection::NoIdentity))?;
         let cluster = match SpiffeId::parse(&uri) {
-            Some(SpiffeId::Service(service)) => self.clusters.iter().find(|one| one.has(&service)),
-            _ => return Err(refuse(Refused::NoIdentity)),
+            Some(SpiffeId::Service(service)) => {
+                self.clusters.iter().find(|cluster| cluster.covers(&service))
+            }
+            _ => return Err(reject(PeerCertRejection::NoIdentity)),
         };
-        let cluster = cluster.ok_or_else(|| refuse(Refused::UnknownCluster(uri)))?;
+        let cluster = cluster.ok_or_else(|| reject(PeerCertRejection::UnknownCluster(uri)))?;
         cluster.verifier.verify_client_cert(leaf, intermediates, now)
     }
 
@@ -274,7 +276,7 @@ impl ClientCertVerifier for Callers {
     }
 }
 
-impl ServerCertVerifier for Called {
+impl ServerCertVerifier for UpstreamVerifier {
     fn verify_server_cert(
         &self,
         leaf: &CertificateDer<'_>,
@@ -283,8 +285,8 @@ impl ServerCertVerifier for Called {
         _ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let uri = service_uri_of(std::slice::from_ref(leaf))
-            .ok_or_else(|| refuse(Refused::NoIdentity))?;
+        let uri = leaf_uri(std::slice::from_ref(leaf))
+            .ok_or_else(|| reject(PeerCertRejection::NoIdentity))?;
         verify_server_cert_signed_by_trust_anchor(
             &ParsedCertificate::try_from(leaf)?,
             &self.roots,
@@ -294,13 +296,14 @@ impl ServerCertVerifier for Called {
         )?;
         // A peer declares its own service IDs, so it must not be able to claim one in our trust
         // domain.
-        let (host, path) = host_and_path(&uri).ok_or_else(|| refuse(Refused::NoIdentity))?;
-        let is_called = |id: &Str| {
+        let (host, path) =
+            host_and_path(&uri).ok_or_else(|| reject(PeerCertRejection::NoIdentity))?;
+        let is_expected = |id: &Str| {
             host_and_path(id).is_some_and(|(h, p)| h.eq_ignore_ascii_case(host) && p == path)
         };
-        match host.eq_ignore_ascii_case(&self.trust_domain) && self.ids.iter().any(is_called) {
+        match host.eq_ignore_ascii_case(&self.trust_domain) && self.ids.iter().any(is_expected) {
             true => Ok(ServerCertVerified::assertion()),
-            false => Err(refuse(Refused::NotCalled(uri))),
+            false => Err(reject(PeerCertRejection::UnexpectedIdentity(uri))),
         }
     }
 
@@ -333,8 +336,8 @@ fn host_and_path(uri: &str) -> Option<(&str, &str)> {
     Some(rest.split_at(rest.find('/').unwrap_or(rest.len())))
 }
 
-fn refuse(why: Refused) -> Error {
-    Error::InvalidCertificate(CertificateError::Other(OtherError(Arc::new(why))))
+fn reject(reason: PeerCertRejection) -> Error {
+    Error::InvalidCertificate(CertificateError::Other(OtherError(Arc::new(reason))))
 }
 
 /// Collects the bundle's parsable roots, so that one corrupt root does not cut off the whole

@@ -81,25 +81,25 @@ impl PeeringCertificate {
 
     /// Returns `true` if the certificate is missing, was not issued by `root`, is past half of its
     /// lifetime, or is not yet valid at `now` (Unix seconds).
-    pub fn is_due(&self, root: &CaRoot, now: u64) -> bool {
+    pub fn needs_renewal(&self, root: &CaRoot, now: u64) -> bool {
         let now = Timestamp::from_millis(now.saturating_mul(1_000));
         let current = self.current.load();
         current.as_ref().is_none_or(|presented| {
             let leaf = &presented.leaf;
-            let middle = leaf.not_before.0 / 2 + leaf.not_after.0 / 2;
-            leaf.root_id != root.id || now < leaf.not_before || now.0 > middle
+            let half_life = leaf.not_before.0 / 2 + leaf.not_after.0 / 2;
+            leaf.root_id != root.id || now < leaf.not_before || now.0 > half_life
         })
     }
 
     /// Returns `true` if the certificate is not yet valid at `now` (Unix seconds). The clock was
     /// then set back after issuance, and peers with a correct clock reject it.
-    pub fn begins_later(&self, now: u64) -> bool {
+    pub fn is_not_yet_valid(&self, now: u64) -> bool {
         let now = Timestamp::from_millis(now.saturating_mul(1_000));
         self.current.load().as_ref().is_some_and(|presented| now < presented.leaf.not_before)
     }
 
     /// Returns `true` if `server_name` is the peering server name.
-    pub(crate) fn is_for(&self, server_name: &str) -> bool {
+    pub(crate) fn matches_server_name(&self, server_name: &str) -> bool {
         match self.current.load().as_ref() {
             Some(presented) => presented.leaf.server_name.eq_ignore_ascii_case(server_name),
             // Without a certificate, fall back to matching the name's pattern.

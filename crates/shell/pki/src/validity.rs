@@ -15,7 +15,11 @@ const LAST_SECOND: u64 = 253_402_300_799;
 /// `lifetime`. As in Consul, it therefore also ends one minute early.
 ///
 /// Returns `None` if the end is after the year 9999.
-pub(crate) fn limit(params: &mut CertificateParams, now: u64, lifetime: Duration) -> Option<()> {
+pub(crate) fn set_period(
+    params: &mut CertificateParams,
+    now: u64,
+    lifetime: Duration,
+) -> Option<()> {
     let start = now.saturating_sub(BACKDATE_SECONDS);
     let end = start.checked_add(lifetime.as_secs()).filter(|end| *end <= LAST_SECOND)?;
     let epoch = rcgen::date_time_ymd(1970, 1, 1);
@@ -31,7 +35,7 @@ mod tests {
     #[test]
     fn period_is_backdated_and_keeps_lifetime() {
         let mut params = CertificateParams::default();
-        limit(&mut params, 1_000_060, Duration::from_secs(500)).unwrap();
+        set_period(&mut params, 1_000_060, Duration::from_secs(500)).unwrap();
         assert_eq!(params.not_before.unix_timestamp(), 1_000_000);
         assert_eq!(params.not_after.unix_timestamp(), 1_000_500);
     }
@@ -39,9 +43,9 @@ mod tests {
     #[test]
     fn rejects_end_after_year_9999() {
         let mut params = CertificateParams::default();
-        assert!(limit(&mut params, u64::MAX, Duration::from_secs(1)).is_none());
-        assert!(limit(&mut params, 0, Duration::MAX).is_none());
-        assert!(limit(&mut params, LAST_SECOND, Duration::from_secs(61)).is_none());
-        assert!(limit(&mut params, LAST_SECOND, Duration::from_secs(60)).is_some());
+        assert!(set_period(&mut params, u64::MAX, Duration::from_secs(1)).is_none());
+        assert!(set_period(&mut params, 0, Duration::MAX).is_none());
+        assert!(set_period(&mut params, LAST_SECOND, Duration::from_secs(61)).is_none());
+        assert!(set_period(&mut params, LAST_SECOND, Duration::from_secs(60)).is_some());
     }
 }

@@ -10,27 +10,27 @@ use crate::pprof::Frame;
 /// # Errors
 /// Fails if `/proc` is unavailable.
 pub fn resident() -> io::Result<Vec<(Vec<Frame>, u64)>> {
-    Ok(read(&fs::read_to_string("/proc/self/smaps")?))
+    Ok(parse_smaps(&fs::read_to_string("/proc/self/smaps")?))
 }
 
-fn read(maps: &str) -> Vec<(Vec<Frame>, u64)> {
+fn parse_smaps(maps: &str) -> Vec<(Vec<Frame>, u64)> {
     let mut bytes = BTreeMap::<(&str, String), u64>::new();
-    let mut at = ("", String::new());
+    let mut category = ("", String::new());
     for line in maps.lines() {
         if let Some(kilobytes) = line.strip_prefix("Rss:") {
             let number = kilobytes.split_whitespace().next().and_then(|it| it.parse::<u64>().ok());
-            *bytes.entry(at.clone()).or_default() += number.unwrap_or_default() * 1024;
+            *bytes.entry(category.clone()).or_default() += number.unwrap_or_default() * 1024;
         } else if line.split(' ').next().is_some_and(|first| first.contains('-')) {
-            at = purpose(line.split_whitespace().nth(5).unwrap_or_default());
+            category = categorize(line.split_whitespace().nth(5).unwrap_or_default());
         }
     }
-    let known = bytes.into_iter().filter(|(_, bytes)| *bytes > 0);
+    let non_empty = bytes.into_iter().filter(|(_, bytes)| *bytes > 0);
     let stack = |kind: &str, name: String| [name, kind.to_owned(), "resident memory".to_owned()];
-    known.map(|((kind, name), it)| (stack(kind, name).map(Frame::named).to_vec(), it)).collect()
+    non_empty.map(|((kind, name), it)| (stack(kind, name).map(Frame::named).to_vec(), it)).collect()
 }
 
 /// Returns the category and label for a mapping's path or name.
-fn purpose(name: &str) -> (&'static str, String) {
+fn categorize(name: &str) -> (&'static str, String) {
     match name {
         "" | "[heap]" => ("data", "allocator, and stacks of threads".to_owned()),
         "[stack]" => ("data", "stack of the first thread".to_owned()),
@@ -52,7 +52,8 @@ mod tests {
                     7f00-7f10 rw-p 00000000 00:00 0 \nRss:  16 kB\nVmFlags: rd wr\n\
                     7f20-7f30 rw-p 00000000 00:00 0    [heap]\nRss:   1 kB\n\
                     7f40-7f50 r-xp 00000000 00:00 0    [vdso]\nRss:   0 kB\n";
-        let named = read(maps).into_iter().map(|(stack, bytes)| (stack[0].name.clone(), bytes));
+        let named =
+            parse_smaps(maps).into_iter().map(|(stack, bytes)| (stack[0].name.clone(), bytes));
         let expected = [("allocator, and stacks of threads", 17), ("consul", 12)];
         let expected = expected.map(|(name, kilobytes)| (name.to_owned(), kilobytes * 1024));
         assert_eq!(named.collect::<Vec<_>>(), expected);

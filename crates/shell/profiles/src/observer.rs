@@ -17,62 +17,63 @@ use nix::{
 use crate::{
     pprof::{Frame, Profile},
     process::Process,
-    threads::{cpu_time_of, state, thread_ids, thread_name},
+    threads::{state, thread_cpu_time, thread_ids, thread_name},
 };
 
 /// The `argv[0]` that makes this executable run as an observer of its parent. Not a user-facing
 /// command.
 pub const OBSERVER: &str = "consul: profile";
 /// Sampling interval, in milliseconds.
-const PERIOD: u8 = 10;
+const SAMPLE_INTERVAL_MS: u8 = 10;
 /// Maximum number of distinct stacks. Beyond it, only the innermost frame is recorded.
-const MOST: usize = 20_000;
+const MAX_STACKS: usize = 20_000;
 
 /// CPU time and sample count of one stack.
-type Spent = (Duration, i64);
+type StackTotals = (Duration, i64);
 
 /// Runs the observer command given by the arguments and returns the exit code.
-pub fn observe(words: impl Iterator<Item = OsString>) -> i32 {
-    let words: Vec<String> = words.map(|word| word.to_string_lossy().into_owned()).collect();
-    let words: Vec<&str> = words.iter().map(String::as_str).collect();
+pub fn observe(args: impl Iterator<Item = OsString>) -> i32 {
+    let args: Vec<String> = args.map(|arg| arg.to_string_lossy().into_owned()).collect();
+    let args: Vec<&str> = args.iter().map(String::as_str).collect();
     let agent = std::os::unix::process::parent_id();
     // The agent writes one byte once it has granted ptrace permission. EOF means that it has
     // exited.
-    let mut leave = [0; 1];
-    if io::stdin().read_exact(&mut leave).is_err() {
+    let mut go_ahead = [0; 1];
+    if io::stdin().read_exact(&mut go_ahead).is_err() {
         return 1;
     }
-    let seen = match *words {
+    let output = match *args {
         ["cpu", seconds] => {
-            let span = seconds.parse().ok().and_then(|it| Duration::try_from_secs_f64(it).ok());
-            cpu_time(agent, span.unwrap_or_default(), report_attached, is_awaited)
+            let duration = seconds.parse().ok().and_then(|it| Duration::try_from_secs_f64(it).ok());
+            cpu_time(agent, duration.unwrap_or_default(), report_attached, wait_for_next_sample)
         }
         ["stacks", form] => stacks(agent, form == "text"),
-        ["names"] => names(agent),
+        ["names"] => symbolize(agent),
         _ => Err("unknown observer command".to_owned()),
     };
-    let told = seen.and_then(|seen| io::stdout().write_all(&seen).map_err(|e| e.to_string()));
-    if let Err(error) = &told {
+    let result =
+        output.and_then(|output| io::stdout().write_all(&output).map_err(|e| e.to_string()));
+    if let Err(error) = &result {
         let _ = writeln!(io::stderr(), "{error}");
     }
-    i32::from(told.is_err())
+    i32::from(result.is_err())
 }
 
 fn open(agent: u32) -> Result<Process, String> {
     Process::open(agent).map_err(|error| match error.kind() {
-        io::ErrorKind::PermissionDenied => refused(),
+        io::ErrorKind::PermissionDenied => ptrace_denied(),
         _ => format!("the agent's memory cannot be read: {error}"),
     })
 }
 
-fn refused() -> String {
+fn ptrace_denied() -> String {
     "the system does not permit tracing the agent's threads: allow ptrace (kernel.yama.ptrace_scope 0 or 1, no seccomp rule against it), and give the program no file capabilities"
         .to_owned()
 }
 
 /// Signals the agent that it may start other observers.
 fn report_attached() {
-    // If the agent is gone, `is_awaited` notices.
+    // If the agent is gone, `wait_for_next_sample` notices.
     let _ = io::stdout().write_all(b"\n").and_then(|()| io::stdout().flush());
 }
 
@@ -82,60 +83,60 @@ fn report_attached() {
 /// returns `false` if the profile was cancelled.
 fn cpu_time(
     agent: u32,
-    span: Duration,
+    duration: Duration,
     attached: impl FnOnce(),
     next: impl Fn() -> bool,
 ) -> Result<Vec<u8>, String> {
     let mut process = open(agent)?;
-    let ended = |_| "the agent has exited".to_owned();
+    let agent_exited = |_| "the agent has exited".to_owned();
     // A thread in uninterruptible sleep cannot be stopped.
-    let mut threads = thread_ids(agent).map_err(ended)?.into_iter();
+    let mut threads = thread_ids(agent).map_err(agent_exited)?.into_iter();
     let probe = threads.find(|thread| state(agent, *thread).is_some_and(|state| state != 'D'));
     if probe.is_some_and(|thread| process.stack(thread) == Err(Errno::EPERM)) {
-        return Err(refused());
+        return Err(ptrace_denied());
     }
     attached();
-    let (from, began) = (SystemTime::now(), Instant::now());
-    let ran = |thread| cpu_time_of(agent, thread).map(|time| time.ran);
+    let (from, start) = (SystemTime::now(), Instant::now());
+    let ran = |thread| thread_cpu_time(agent, thread).map(|time| time.on_cpu);
     // CPU time already attributed, per thread.
-    let mut told: HashMap<i32, Duration> = HashMap::new();
-    for thread in thread_ids(agent).map_err(ended)? {
-        told.insert(thread, ran(thread).unwrap_or_default());
+    let mut attributed: HashMap<i32, Duration> = HashMap::new();
+    for thread in thread_ids(agent).map_err(agent_exited)? {
+        attributed.insert(thread, ran(thread).unwrap_or_default());
     }
-    let mut stacks: HashMap<(String, Vec<u64>), Spent> = HashMap::new();
-    while began.elapsed() < span {
+    let mut stacks: HashMap<(String, Vec<u64>), StackTotals> = HashMap::new();
+    while start.elapsed() < duration {
         if !next() {
             return Err("the profile request was cancelled".to_owned());
         }
-        for thread in thread_ids(agent).map_err(ended)? {
+        for thread in thread_ids(agent).map_err(agent_exited)? {
             if state(agent, thread) != Some('R') {
                 continue;
             }
             // EPERM now means that another observer is tracing the thread or holds Yama's single
             // permission.
             let Ok(mut stack) = process.stack(thread) else { continue };
-            if stacks.len() >= MOST {
+            if stacks.len() >= MAX_STACKS {
                 stack.truncate(1);
             }
             // Attribute all CPU time since the previous sample, so the total is right even for
             // short time slices.
             let now = ran(thread);
-            let before = now.and_then(|now| told.insert(thread, now)).unwrap_or_default();
+            let before = now.and_then(|now| attributed.insert(thread, now)).unwrap_or_default();
             let spent = now.map(|now| now.saturating_sub(before));
-            let place = stacks.entry((thread_name(agent, thread), stack)).or_default();
-            place.0 += spent.unwrap_or_else(|| Duration::from_millis(PERIOD.into()));
-            place.1 += 1;
+            let totals = stacks.entry((thread_name(agent, thread), stack)).or_default();
+            totals.0 += spent.unwrap_or_else(|| Duration::from_millis(SAMPLE_INTERVAL_MS.into()));
+            totals.1 += 1;
         }
     }
-    for (thread, before) in told {
+    for (thread, before) in attributed {
         let rest = ran(thread).unwrap_or_default().saturating_sub(before);
         stacks.entry((thread_name(agent, thread), Vec::new())).or_default().0 += rest;
     }
-    let every = Duration::from_millis(PERIOD.into());
+    let period = Duration::from_millis(SAMPLE_INTERVAL_MS.into());
     let profile = Profile::new(&[("cpu", "nanoseconds"), ("samples", "count")]);
-    let mut profile = profile.taken(from, began.elapsed(), Some(every));
+    let mut profile = profile.with_timing(from, start.elapsed(), Some(period));
     let addresses = stacks.keys().flat_map(|(_, stack)| stack.iter().copied()).collect();
-    let functions = process.functions(addresses);
+    let functions = process.symbolize(addresses);
     for ((thread, stack), (spent, count)) in stacks {
         let mut frames: Vec<Frame> =
             stack.iter().filter_map(|address| functions.get(address).cloned()).collect();
@@ -147,15 +148,15 @@ fn cpu_time(
             profile.add(&frames, vec![nanos, count], Some(&thread));
         }
     }
-    profile.packed().map_err(|error| error.to_string())
+    profile.encode().map_err(|error| error.to_string())
 }
 
 /// Waits one sampling interval. Returns `false` if the agent closed stdin, because its client
 /// disconnected or it exited.
-fn is_awaited() -> bool {
+fn wait_for_next_sample() -> bool {
     let stdin = io::stdin();
     let mut watched = [PollFd::new(stdin.as_fd(), PollFlags::empty())];
-    !matches!(poll(&mut watched, PollTimeout::from(PERIOD)), Ok(1..))
+    !matches!(poll(&mut watched, PollTimeout::from(SAMPLE_INTERVAL_MS)), Ok(1..))
 }
 
 /// Dumps all thread stacks, plus the task counts that the agent sends on stdin as lines such as
@@ -175,27 +176,31 @@ fn stacks(agent: u32, as_text: bool) -> Result<Vec<u8>, String> {
         };
         match stack {
             Ok(stack) => threads.push((name, stack)),
-            Err(Errno::EPERM) => return Err(refused()),
+            Err(Errno::EPERM) => return Err(ptrace_denied()),
             Err(_) => {}
         }
     }
     let addresses: BTreeSet<u64> = threads.iter().flat_map(|(_, stack)| stack.clone()).collect();
-    let functions = process.functions(addresses);
+    let functions = process.symbolize(addresses);
     let threads = threads.into_iter().map(|(name, stack)| {
         let frames = stack.iter().filter_map(|address| functions.get(address).cloned());
         let frames: Vec<Frame> = frames.collect();
         let is_waiting = frames.is_empty();
         (name, if is_waiting { vec![Frame::named("(uninterruptible sleep)")] } else { frames })
     });
-    if as_text { Ok(text(threads.collect(), &tasks).into_bytes()) } else { packed(threads, &tasks) }
+    if as_text {
+        Ok(text(threads.collect(), &tasks).into_bytes())
+    } else {
+        encode_stacks(threads, &tasks)
+    }
 }
 
-fn packed(
+fn encode_stacks(
     threads: impl Iterator<Item = (String, Vec<Frame>)>,
     tasks: &str,
 ) -> Result<Vec<u8>, String> {
     let profile = Profile::new(&[("threads", "count"), ("tasks", "count")]);
-    let mut profile = profile.taken(SystemTime::now(), Duration::ZERO, None);
+    let mut profile = profile.with_timing(SystemTime::now(), Duration::ZERO, None);
     for (name, frames) in threads {
         profile.add(&frames, vec![1, 0], Some(&name));
     }
@@ -203,19 +208,19 @@ fn packed(
         let frames: Vec<Frame> = names.split(';').rev().map(Frame::named).collect();
         profile.add(&frames, vec![0, count.parse().unwrap_or_default()], None);
     }
-    profile.packed().map_err(|error| error.to_string())
+    profile.encode().map_err(|error| error.to_string())
 }
 
 /// Formats a stack dump as text, grouping threads with the same name and stack.
 fn text(threads: Vec<(String, Vec<Frame>)>, tasks: &str) -> String {
     let mut text = format!("{} threads\n", threads.len());
-    let mut told = HashSet::new();
+    let mut printed = HashSet::new();
     for (name, frames) in &threads {
-        if !told.insert((name, frames)) {
+        if !printed.insert((name, frames)) {
             continue;
         }
-        let alike = threads.iter().filter(|other| (&other.0, &other.1) == (name, frames)).count();
-        text.push_str(&format!("\n{alike} × {name}\n"));
+        let count = threads.iter().filter(|other| (&other.0, &other.1) == (name, frames)).count();
+        text.push_str(&format!("\n{count} × {name}\n"));
         for frame in frames {
             text.push_str(&format!("    {:#x} {}\n", frame.address, frame.name));
         }
@@ -225,11 +230,11 @@ fn text(threads: Vec<(String, Vec<Frame>)>, tasks: &str) -> String {
 }
 
 /// Symbolizes the addresses given on stdin as `0x12+0x34`.
-fn names(agent: u32) -> Result<Vec<u8>, String> {
-    let mut typed = String::new();
-    io::stdin().read_to_string(&mut typed).map_err(|error| error.to_string())?;
+fn symbolize(agent: u32) -> Result<Vec<u8>, String> {
+    let mut input = String::new();
+    io::stdin().read_to_string(&mut input).map_err(|error| error.to_string())?;
     let address = |text: &str| u64::from_str_radix(text.trim().trim_start_matches("0x"), 16).ok();
-    let functions = open(agent)?.functions(typed.split('+').filter_map(address).collect());
+    let functions = open(agent)?.symbolize(input.split('+').filter_map(address).collect());
     let mut lines: Vec<_> = functions.into_values().collect();
     lines.sort();
     let lines = lines.iter().map(|frame| format!("{:#x} {}\n", frame.address, frame.name));

@@ -28,14 +28,14 @@ impl Frame {
 /// A pprof profile builder.
 #[derive(Debug)]
 pub struct Profile {
-    written: Written,
+    proto: ProfileProto,
     strings: HashMap<String, i64>,
     locations: HashMap<Frame, u64>,
     functions: HashMap<String, u64>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-struct Written {
+struct ProfileProto {
     #[prost(message, repeated, tag = "1")]
     sample_type: Vec<ValueType>,
     #[prost(message, repeated, tag = "2")]
@@ -134,69 +134,75 @@ impl Profile {
     /// default.
     pub fn new(values: &[(&str, &str)]) -> Self {
         let (strings, locations, functions) = Default::default();
-        let mut profile = Self { written: Written::default(), strings, locations, functions };
-        profile.text("");
-        profile.written.sample_type =
+        let mut profile = Self { proto: ProfileProto::default(), strings, locations, functions };
+        profile.intern("");
+        profile.proto.sample_type =
             values.iter().map(|(kind, unit)| profile.value_type(kind, unit)).collect();
-        let first = profile.written.sample_type.first();
-        profile.written.default_sample_type = first.map_or(0, |first| first.kind);
+        let first = profile.proto.sample_type.first();
+        profile.proto.default_sample_type = first.map_or(0, |first| first.kind);
         // Tools treat locations without a mapping as incomplete, so add one that is marked as
         // symbolized.
-        let filename = profile.text("consul");
+        let filename = profile.intern("consul");
         let mapping = Mapping { id: 1, memory_limit: u64::MAX, filename, has_functions: true };
-        profile.written.mapping.push(mapping);
+        profile.proto.mapping.push(mapping);
         profile
     }
 
     /// Sets the profile's start time, duration and sampling period.
     #[must_use]
-    pub fn taken(mut self, from: SystemTime, span: Duration, every: Option<Duration>) -> Self {
+    pub fn with_timing(
+        mut self,
+        from: SystemTime,
+        duration: Duration,
+        every: Option<Duration>,
+    ) -> Self {
         let since = from.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-        self.written.time_nanos = nanos(since);
-        self.written.duration_nanos = nanos(span);
+        self.proto.time_nanos = nanos(since);
+        self.proto.duration_nanos = nanos(duration);
         if let Some(period) = every {
-            self.written.period_type = Some(self.value_type("cpu", "nanoseconds"));
-            self.written.period = nanos(period);
+            self.proto.period_type = Some(self.value_type("cpu", "nanoseconds"));
+            self.proto.period = nanos(period);
         }
         self
     }
 
     /// Adds a comment to the profile.
-    pub fn remark(&mut self, text: &str) {
-        let text = self.text(text);
-        self.written.comment.push(text);
+    pub fn add_comment(&mut self, text: &str) {
+        let text = self.intern(text);
+        self.proto.comment.push(text);
     }
 
     /// Adds a sample: a stack (innermost frame first), one value per sample type, and an optional
     /// thread label.
     pub fn add(&mut self, stack: &[Frame], value: Vec<i64>, thread: Option<&str>) {
         let location_id = stack.iter().map(|frame| self.location(frame)).collect();
-        let label = thread.map(|name| Label { key: self.text("thread"), text: self.text(name) });
+        let label =
+            thread.map(|name| Label { key: self.intern("thread"), text: self.intern(name) });
         let label = label.into_iter().collect();
-        self.written.sample.push(Sample { location_id, value, label });
+        self.proto.sample.push(Sample { location_id, value, label });
     }
 
     /// Encodes the profile as gzipped protobuf. Never fails in practice, because it writes to
     /// memory.
-    pub fn packed(&self) -> io::Result<Vec<u8>> {
-        let mut packed = GzEncoder::new(Vec::new(), Compression::new(4));
-        packed.write_all(&self.written.encode_to_vec())?;
-        packed.finish()
+    pub fn encode(&self) -> io::Result<Vec<u8>> {
+        let mut encoder = GzEncoder::new(Vec::new(), Compression::new(4));
+        encoder.write_all(&self.proto.encode_to_vec())?;
+        encoder.finish()
     }
 
     /// Interns a string and returns its index in the string table.
-    fn text(&mut self, text: &str) -> i64 {
-        if let Some(number) = self.strings.get(text) {
-            return *number;
+    fn intern(&mut self, text: &str) -> i64 {
+        if let Some(index) = self.strings.get(text) {
+            return *index;
         }
-        let number = i64::try_from(self.strings.len()).unwrap_or_default();
-        self.strings.insert(text.to_owned(), number);
-        self.written.string_table.push(text.to_owned());
-        number
+        let index = i64::try_from(self.strings.len()).unwrap_or_default();
+        self.strings.insert(text.to_owned(), index);
+        self.proto.string_table.push(text.to_owned());
+        index
     }
 
     fn value_type(&mut self, kind: &str, unit: &str) -> ValueType {
-        ValueType { kind: self.text(kind), unit: self.text(unit) }
+        ValueType { kind: self.intern(kind), unit: self.intern(unit) }
     }
 
     fn location(&mut self, frame: &Frame) -> u64 {
@@ -206,7 +212,7 @@ impl Profile {
         let id = self.locations.len() as u64 + 1;
         let line = vec![Line { function_id: self.function(&frame.name) }];
         let location = Location { id, mapping_id: 1, address: frame.address, line };
-        self.written.location.push(location);
+        self.proto.location.push(location);
         self.locations.insert(frame.clone(), id);
         id
     }
@@ -216,15 +222,15 @@ impl Profile {
             return *id;
         }
         let id = self.functions.len() as u64 + 1;
-        let text = self.text(name);
-        self.written.function.push(Function { id, name: text });
+        let text = self.intern(name);
+        self.proto.function.push(Function { id, name: text });
         self.functions.insert(name.to_owned(), id);
         id
     }
 }
 
-fn nanos(span: Duration) -> i64 {
-    i64::try_from(span.as_nanos()).unwrap_or(i64::MAX)
+fn nanos(duration: Duration) -> i64 {
+    i64::try_from(duration.as_nanos()).unwrap_or(i64::MAX)
 }
 
 #[cfg(test)]
@@ -241,25 +247,26 @@ mod tests {
         let (leaf, root) = (Frame { address: 7, name: "leaf".into() }, Frame::named("main"));
         profile.add(&[leaf, root.clone()], vec![20, 2], Some("worker"));
         profile.add(&[root], vec![10, 1], Some("worker"));
-        profile.remark("seen");
-        let taken = profile.taken(SystemTime::UNIX_EPOCH, Duration::from_secs(1), None);
+        profile.add_comment("seen");
+        let timed = profile.with_timing(SystemTime::UNIX_EPOCH, Duration::from_secs(1), None);
         let mut bytes = Vec::new();
-        GzDecoder::new(&*taken.packed().unwrap()).read_to_end(&mut bytes).unwrap();
-        let read = Written::decode(&*bytes).unwrap();
-        let text = |number: i64| &*read.string_table[usize::try_from(number).unwrap()];
-        assert_eq!((text(0), text(read.default_sample_type)), ("", "cpu"));
-        let names: Vec<&str> = read.function.iter().map(|function| text(function.name)).collect();
+        GzDecoder::new(&*timed.encode().unwrap()).read_to_end(&mut bytes).unwrap();
+        let decoded = ProfileProto::decode(&*bytes).unwrap();
+        let text = |index: i64| &*decoded.string_table[usize::try_from(index).unwrap()];
+        assert_eq!((text(0), text(decoded.default_sample_type)), ("", "cpu"));
+        let names: Vec<&str> =
+            decoded.function.iter().map(|function| text(function.name)).collect();
         assert_eq!(names, ["leaf", "main"]);
-        assert_eq!(read.sample[0].location_id, [1, 2]);
+        assert_eq!(decoded.sample[0].location_id, [1, 2]);
         assert_eq!(
-            (&*read.sample[1].location_id, &*read.sample[1].value),
+            (&*decoded.sample[1].location_id, &*decoded.sample[1].value),
             (&[2][..], &[10, 1][..])
         );
-        assert_eq!(text(read.sample[1].label[0].text), "worker");
-        assert_eq!((read.location[0].address, read.duration_nanos), (7, 1_000_000_000));
-        let mut texts = read.string_table.clone();
+        assert_eq!(text(decoded.sample[1].label[0].text), "worker");
+        assert_eq!((decoded.location[0].address, decoded.duration_nanos), (7, 1_000_000_000));
+        let mut texts = decoded.string_table.clone();
         texts.sort();
         texts.dedup();
-        assert_eq!(texts.len(), read.string_table.len());
+        assert_eq!(texts.len(), decoded.string_table.len());
     }
 }

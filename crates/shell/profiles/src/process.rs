@@ -12,12 +12,12 @@ use nix::{
     poll::{PollTimeout, poll},
 };
 
-use crate::{pprof::Frame, program::Program, stack::Look};
+use crate::{pprof::Frame, program::Program, stack::ThreadSnapshot};
 
 /// Maximum number of frames to unwind. Outer frames beyond it are dropped.
-const LONGEST: usize = 256;
+const MAX_FRAMES: usize = 256;
 /// Number of retries, 1 ms apart, while another process is tracing the thread.
-const TRIES: usize = 100;
+const MAX_ATTACH_RETRIES: usize = 100;
 
 /// A target process with the unwind tables and symbols of its modules.
 pub(crate) struct Process {
@@ -42,24 +42,28 @@ impl Process {
     /// Captures and unwinds a thread's stack, innermost frame first.
     ///
     /// # Errors
-    /// See [`Look::at`].
+    /// See [`ThreadSnapshot::capture`].
     pub(crate) fn stack(&mut self, thread: i32) -> Result<Vec<u64>, Errno> {
-        let mut look = Look::at(thread, &self.memory);
+        let mut snapshot = ThreadSnapshot::capture(thread, &self.memory);
         // A thread can have only one tracer, and another observer will detach soon.
-        for _ in 0..TRIES {
-            if !matches!(look, Err(Errno::EPERM)) {
+        for _ in 0..MAX_ATTACH_RETRIES {
+            if !matches!(snapshot, Err(Errno::EPERM)) {
                 break;
             }
             let _ = poll(&mut [], PollTimeout::from(1_u8));
-            look = Look::at(thread, &self.memory);
+            snapshot = ThreadSnapshot::capture(thread, &self.memory);
         }
-        let look = look?;
-        let mut word = |address| look.word(address);
-        let mut calls =
-            self.unwinder.iter_frames(look.place, look.registers, &mut self.cache, &mut word);
+        let snapshot = snapshot?;
+        let mut read_word = |address| snapshot.read_word(address);
+        let mut frames = self.unwinder.iter_frames(
+            snapshot.pc,
+            snapshot.registers,
+            &mut self.cache,
+            &mut read_word,
+        );
         let mut stack = Vec::new();
-        while stack.len() < LONGEST
-            && let Ok(Some(frame)) = calls.next()
+        while stack.len() < MAX_FRAMES
+            && let Ok(Some(frame)) = frames.next()
         {
             stack.push(frame.address_for_lookup());
         }
@@ -67,11 +71,11 @@ impl Process {
     }
 
     /// Resolves addresses to frames.
-    pub(crate) fn functions(&self, addresses: BTreeSet<u64>) -> HashMap<u64, Frame> {
-        let named = |address: u64| {
+    pub(crate) fn symbolize(&self, addresses: BTreeSet<u64>) -> HashMap<u64, Frame> {
+        let to_frame = |address: u64| {
             let name = self.programs.iter().find_map(|program| program.function(address));
             Frame { address, name: name.unwrap_or_else(|| format!("{address:#x}")) }
         };
-        addresses.into_iter().map(|address| (address, named(address))).collect()
+        addresses.into_iter().map(|address| (address, to_frame(address))).collect()
     }
 }

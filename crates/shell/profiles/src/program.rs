@@ -18,12 +18,12 @@ use framehop::{ExplicitModuleSectionInfo, Module};
 const VDSO: &str = "[vdso]";
 
 /// The unwind tables of one ELF object.
-pub(crate) type Tables = Module<Vec<u8>>;
+pub(crate) type UnwindTables = Module<Vec<u8>>;
 
 /// One file-backed memory mapping.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Mapped {
-    at: Range<u64>,
+struct Mapping {
+    range: Range<u64>,
     offset: u64,
     is_code: bool,
 }
@@ -32,17 +32,17 @@ struct Mapped {
 pub(crate) struct Program {
     /// File name, without the directory.
     name: String,
-    at: Range<u64>,
+    range: Range<u64>,
     /// Load bias: the runtime address minus the address in the file.
     bias: u64,
-    functions: Functions,
+    functions: SymbolTable,
 }
 
 /// The function symbols of an ELF file.
 #[derive(Default)]
-struct Functions {
+struct SymbolTable {
     /// `(start, end, name offset)` of each function, sorted by address in the file.
-    places: Vec<(u64, u64, u32)>,
+    ranges: Vec<(u64, u64, u32)>,
     /// The raw string table. It has hundreds of thousands of names, so they are decoded on demand.
     names: Vec<u8>,
 }
@@ -50,24 +50,24 @@ struct Functions {
 impl Program {
     /// Loads the executable objects of a process with their unwind tables, skipping unreadable
     /// ones.
-    pub(crate) fn all(process: u32, memory: &File) -> io::Result<Vec<(Self, Tables)>> {
+    pub(crate) fn all(process: u32, memory: &File) -> io::Result<Vec<(Self, UnwindTables)>> {
         let maps = fs::read_to_string(format!("/proc/{process}/maps"))?;
-        let mut files: BTreeMap<&str, Vec<Mapped>> = BTreeMap::new();
-        for (path, mapped) in maps.lines().filter_map(read_line) {
+        let mut files: BTreeMap<&str, Vec<Mapping>> = BTreeMap::new();
+        for (path, mapped) in maps.lines().filter_map(parse_maps_line) {
             files.entry(path).or_default().push(mapped);
         }
-        let own = fs::read_link(format!("/proc/{process}/exe")).unwrap_or_default();
-        let with_code = |(_, mapped): &(_, Vec<Mapped>)| mapped.iter().any(|part| part.is_code);
+        let exe_path = fs::read_link(format!("/proc/{process}/exe")).unwrap_or_default();
+        let with_code = |(_, mapped): &(_, Vec<Mapping>)| mapped.iter().any(|part| part.is_code);
         let programs = files.into_iter().filter(with_code).filter_map(|(path, mapped)| {
             if path == VDSO {
-                let at = &mapped.first()?.at;
-                let mut bytes = vec![0; usize::try_from(at.end - at.start).ok()?];
-                memory.read_exact_at(&mut bytes, at.start).ok()?;
+                let range = &mapped.first()?.range;
+                let mut bytes = vec![0; usize::try_from(range.end - range.start).ok()?];
+                memory.read_exact_at(&mut bytes, range.start).ok()?;
                 return Self::read(path, &mapped, Cursor::new(bytes)).ok()?;
             }
             // The executable may have been replaced on disk since startup.
-            let is_own = own.to_str() == Some(path);
-            let open = if is_own { format!("/proc/{process}/exe") } else { path.to_owned() };
+            let is_exe = exe_path.to_str() == Some(path);
+            let open = if is_exe { format!("/proc/{process}/exe") } else { path.to_owned() };
             Self::read(path, &mapped, File::open(open).ok()?).ok()?
         });
         Ok(programs.collect())
@@ -76,104 +76,108 @@ impl Program {
     /// Returns `None` if the file has no executable mapping.
     fn read(
         path: &str,
-        mapped: &[Mapped],
+        mapped: &[Mapping],
         file: impl Read + Seek,
-    ) -> Result<Option<(Self, Tables)>, ParseError> {
+    ) -> Result<Option<(Self, UnwindTables)>, ParseError> {
         let Some(code) = mapped.iter().find(|mapped| mapped.is_code) else { return Ok(None) };
         let mut elf = ElfStream::<NativeEndian, _>::open_stream(file)?;
         let Some(bias) = elf.segments().iter().find_map(|segment| bias(segment, code)) else {
             return Ok(None);
         };
-        let (start, end) = mapped.iter().fold((u64::MAX, 0), |(start, end), Mapped { at, .. }| {
-            (start.min(at.start), end.max(at.end))
-        });
+        let (start, end) =
+            mapped.iter().fold((u64::MAX, 0), |(start, end), Mapping { range, .. }| {
+                (start.min(range.start), end.max(range.end))
+            });
         let name = path.rsplit('/').next().unwrap_or(path).to_owned();
         let text = Section::read(&mut elf, ".text", false)?;
         let frames = Section::read(&mut elf, ".eh_frame", true)?;
         let index = Section::read(&mut elf, ".eh_frame_hdr", true)?;
         let tables = ExplicitModuleSectionInfo {
-            text_svma: text.at,
-            eh_frame_svma: frames.at,
+            text_svma: text.range,
+            eh_frame_svma: frames.range,
             eh_frame: frames.bytes,
-            eh_frame_hdr_svma: index.at,
+            eh_frame_hdr_svma: index.range,
             eh_frame_hdr: index.bytes,
             ..ExplicitModuleSectionInfo::default()
         };
         let module = Module::new(name.clone(), start..end, bias, tables);
-        let functions = Functions::read(&mut elf)?;
-        Ok(Some((Self { name, at: start..end, bias, functions }, module)))
+        let functions = SymbolTable::read(&mut elf)?;
+        Ok(Some((Self { name, range: start..end, bias, functions }, module)))
     }
 
     /// Returns the function name at `address`, or `file+offset` if there is no symbol. Returns
     /// `None` if the address is outside this object.
     pub(crate) fn function(&self, address: u64) -> Option<String> {
-        self.at.contains(&address).then_some(())?;
-        let place = address.wrapping_sub(self.bias);
-        Some(match self.functions.name(place) {
+        self.range.contains(&address).then_some(())?;
+        let file_address = address.wrapping_sub(self.bias);
+        Some(match self.functions.name(file_address) {
             Some(name) => format!("{:#}", rustc_demangle::demangle(name)),
-            None => format!("{}+{place:#x}", self.name),
+            None => format!("{}+{file_address:#x}", self.name),
         })
     }
 }
 
-impl Functions {
+impl SymbolTable {
     /// Reads the symbol table, falling back to the dynamic symbols of a stripped file.
     fn read<R: Read + Seek>(elf: &mut ElfStream<NativeEndian, R>) -> Result<Self, ParseError> {
-        let of = |kind| elf.section_headers().iter().find(|header| header.sh_type == kind);
-        let Some(table) = of(abi::SHT_SYMTAB).or_else(|| of(abi::SHT_DYNSYM)) else {
+        let section_of_type =
+            |kind| elf.section_headers().iter().find(|header| header.sh_type == kind);
+        let Some(table) =
+            section_of_type(abi::SHT_SYMTAB).or_else(|| section_of_type(abi::SHT_DYNSYM))
+        else {
             return Ok(Self::default());
         };
         let names = elf.section_headers().get(table.sh_link as usize).copied();
-        let is_whole = table.sh_type == abi::SHT_SYMTAB;
-        let symbols = if is_whole { elf.symbol_table()? } else { elf.dynamic_symbol_table()? };
+        let is_full_table = table.sh_type == abi::SHT_SYMTAB;
+        let symbols = if is_full_table { elf.symbol_table()? } else { elf.dynamic_symbol_table()? };
         let symbols = symbols.into_iter().flat_map(|(symbols, _)| symbols.iter());
         let functions = symbols.filter(|symbol| {
             symbol.st_symtype() == abi::STT_FUNC && !symbol.is_undefined() && symbol.st_size > 0
         });
-        let mut places: Vec<_> = functions
+        let mut ranges: Vec<_> = functions
             .map(|it| (it.st_value, it.st_value.saturating_add(it.st_size), it.st_name))
             .collect();
-        places.sort_unstable();
+        ranges.sort_unstable();
         let names = names.map(|names| elf.section_data(&names)).transpose()?;
-        Ok(Self { places, names: names.map(|(bytes, _)| bytes.to_vec()).unwrap_or_default() })
+        Ok(Self { ranges, names: names.map(|(bytes, _)| bytes.to_vec()).unwrap_or_default() })
     }
 
-    fn name(&self, place: u64) -> Option<&str> {
-        let next = self.places.partition_point(|(start, ..)| *start <= place);
-        let (_, end, name) = self.places.get(next.checked_sub(1)?)?;
+    fn name(&self, file_address: u64) -> Option<&str> {
+        let next = self.ranges.partition_point(|(start, ..)| *start <= file_address);
+        let (_, end, name) = self.ranges.get(next.checked_sub(1)?)?;
         let names = StringTable::new(&self.names);
-        if place < *end { names.get(*name as usize).ok() } else { None }
+        if file_address < *end { names.get(*name as usize).ok() } else { None }
     }
 }
 
 /// Parses a line of `/proc/PID/maps`: `55e4c8a00000-55e4c8b00000 r-xp 00002000 fd:01 1234
 /// /usr/bin/consul`.
-fn read_line(line: &str) -> Option<(&str, Mapped)> {
+fn parse_maps_line(line: &str) -> Option<(&str, Mapping)> {
     let mut words = line.split_whitespace();
     let (start, end) = words.next()?.split_once('-')?;
-    let (rights, offset) = (words.next()?, words.next()?);
+    let (permissions, offset) = (words.next()?, words.next()?);
     let hex = |text| u64::from_str_radix(text, 16).ok();
-    let at = hex(start)?..hex(end)?;
-    let is_code = rights.contains('x');
-    let path = words.nth(2).and_then(|first| line.find(first).map(|at| &line[at..]))?;
-    Some((path, Mapped { at, offset: hex(offset)?, is_code }))
+    let range = hex(start)?..hex(end)?;
+    let is_code = permissions.contains('x');
+    let path = words.nth(2).and_then(|first| line.find(first).map(|range| &line[range..]))?;
+    Some((path, Mapping { range, offset: hex(offset)?, is_code }))
 }
 
 /// Computes the load bias, if `segment` is the executable segment behind this mapping.
-fn bias(segment: &ProgramHeader, mapped: &Mapped) -> Option<u64> {
+fn bias(segment: &ProgramHeader, mapped: &Mapping) -> Option<u64> {
     let is_code = segment.p_type == abi::PT_LOAD && segment.p_flags & abi::PF_X != 0;
-    let ends = segment.p_offset + segment.p_filesz;
-    let is_here = mapped.offset <= segment.p_offset && mapped.offset < ends;
+    let segment_end = segment.p_offset + segment.p_filesz;
+    let is_mapped = mapped.offset <= segment.p_offset && mapped.offset < segment_end;
     let distance = segment.p_offset.wrapping_sub(mapped.offset);
-    (is_code && is_here)
-        .then(|| mapped.at.start.wrapping_add(distance).wrapping_sub(segment.p_vaddr))
+    (is_code && is_mapped)
+        .then(|| mapped.range.start.wrapping_add(distance).wrapping_sub(segment.p_vaddr))
 }
 
 /// An ELF section; empty if the file lacks it.
 #[derive(Default)]
 struct Section {
     /// Address range as stated in the file.
-    at: Option<Range<u64>>,
+    range: Option<Range<u64>>,
     bytes: Option<Vec<u8>>,
 }
 
@@ -188,7 +192,7 @@ impl Section {
         };
         let bytes = if with_bytes { Some(elf.section_data(&header)?.0.to_vec()) } else { None };
         let end = header.sh_addr.saturating_add(header.sh_size);
-        Ok(Self { at: Some(header.sh_addr..end), bytes })
+        Ok(Self { range: Some(header.sh_addr..end), bytes })
     }
 }
 
@@ -199,17 +203,21 @@ mod tests {
     #[test]
     fn lines_of_maps_are_read() {
         let line = "7f00-7fff r-xp 00002000 fd:01 1234    /a folder/consul (deleted)";
-        let mapped = Mapped { at: 0x7f00..0x7fff, offset: 0x2000, is_code: true };
-        assert_eq!(read_line(line), Some(("/a folder/consul (deleted)", mapped)));
-        assert_eq!(read_line("7f00-7fff rw-p 00000000 00:00 0 "), None, "memory without a file");
-        assert_eq!(read_line("x"), None);
+        let mapped = Mapping { range: 0x7f00..0x7fff, offset: 0x2000, is_code: true };
+        assert_eq!(parse_maps_line(line), Some(("/a folder/consul (deleted)", mapped)));
+        assert_eq!(
+            parse_maps_line("7f00-7fff rw-p 00000000 00:00 0 "),
+            None,
+            "memory without a file"
+        );
+        assert_eq!(parse_maps_line("x"), None);
     }
 
     #[test]
     fn symbolizes_function_in_this_process() {
-        let own = std::process::id();
+        let pid = std::process::id();
         let memory = File::open("/proc/self/mem").unwrap();
-        let programs = Program::all(own, &memory).unwrap();
+        let programs = Program::all(pid, &memory).unwrap();
         let address = lines_of_maps_are_read as fn() as usize as u64;
         let found = programs.iter().find_map(|(program, _)| program.function(address));
         let found = found.unwrap();

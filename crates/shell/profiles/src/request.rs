@@ -13,12 +13,12 @@ use tokio::{
 use crate::observer::OBSERVER;
 
 /// Path to this executable, valid even if the file was replaced.
-const OWN: &str = "/proc/self/exe";
+const SELF_EXE: &str = "/proc/self/exe";
 /// Allows one CPU profile at a time; concurrent ones would record each other's sampling.
-static TURN: Semaphore = Semaphore::const_new(1);
+static CPU_PROFILE_LOCK: Semaphore = Semaphore::const_new(1);
 /// Serializes one-shot observers, which each take tens of megabytes and half a second. A CPU
 /// profile also holds it until its observer has attached.
-static LOOKS: Semaphore = Semaphore::const_new(1);
+static OBSERVER_LOCK: Semaphore = Semaphore::const_new(1);
 /// Running observers, newest last.
 static OBSERVERS: Mutex<Vec<Pid>> = Mutex::new(Vec::new());
 
@@ -39,9 +39,9 @@ pub enum ProfileError {
 
 /// Output format of a stack dump.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Form {
+pub enum StackFormat {
     /// Gzipped protobuf, for `go tool pprof`.
-    Packed,
+    Pprof,
     /// Human-readable text.
     Text,
 }
@@ -50,75 +50,80 @@ pub enum Form {
 ///
 /// Yama lets a process name only one tracer, so the permission goes to the newest observer. Other
 /// children of the agent, such as check scripts, never get it.
-struct Leave(Option<Pid>);
+struct PtracePermission(Option<Pid>);
 
-impl Leave {
+impl PtracePermission {
     fn new(observer: &Child) -> Self {
         let observer = observer.id().and_then(|id| Pid::from_raw(id.cast_signed()));
         let mut observers = OBSERVERS.lock();
         observers.extend(observer);
-        give(&observers);
+        permit_newest(&observers);
         Self(observer)
     }
 }
 
-impl Drop for Leave {
+impl Drop for PtracePermission {
     fn drop(&mut self) {
         let mut observers = OBSERVERS.lock();
         observers.retain(|observer| Some(*observer) != self.0);
-        give(&observers);
+        permit_newest(&observers);
     }
 }
 
-fn give(observers: &[Pid]) {
+fn permit_newest(observers: &[Pid]) {
     let newest = observers.last().map_or(PTracer::None, |observer| PTracer::ProcessID(*observer));
     // An error means that the kernel has no Yama restriction.
     let _ = set_ptracer(newest);
 }
 
-async fn look() -> Result<SemaphorePermit<'static>, ProfileError> {
-    LOOKS.acquire().await.map_err(|closed| ProfileError::Failed(closed.to_string()))
+async fn lock_observer() -> Result<SemaphorePermit<'static>, ProfileError> {
+    OBSERVER_LOCK.acquire().await.map_err(|closed| ProfileError::Failed(closed.to_string()))
 }
 
 /// Captures a CPU profile of this process for the given duration. Dropping the future cancels it.
-pub async fn cpu_time(span: Duration) -> Result<Vec<u8>, ProfileError> {
-    let _turn = TURN.try_acquire().map_err(|_| ProfileError::Busy)?;
+pub async fn cpu_time(duration: Duration) -> Result<Vec<u8>, ProfileError> {
+    let _permit = CPU_PROFILE_LOCK.try_acquire().map_err(|_| ProfileError::Busy)?;
     // Yama permits only the newest tracer. So this observer must not start during a one-shot
     // request, nor such a request before this observer has attached. Later requests only make it
     // skip samples.
-    let starting = look().await?;
-    ask(&["cpu", &span.as_secs_f64().to_string()], None, Some(starting)).await
+    let starting = lock_observer().await?;
+    run_observer(&["cpu", &duration.as_secs_f64().to_string()], None, Some(starting)).await
 }
 
 /// Dumps the stacks of all threads. `tasks` adds task counts, as lines such as `tasks;HTTP
 /// connections 12`.
-pub async fn stacks(tasks: &str, form: Form) -> Result<Vec<u8>, ProfileError> {
-    let _look = look().await?;
-    ask(&["stacks", if form == Form::Text { "text" } else { "packed" }], Some(tasks), None).await
+pub async fn stacks(tasks: &str, format: StackFormat) -> Result<Vec<u8>, ProfileError> {
+    let _permit = lock_observer().await?;
+    run_observer(
+        &["stacks", if format == StackFormat::Text { "text" } else { "packed" }],
+        Some(tasks),
+        None,
+    )
+    .await
 }
 
 /// Symbolizes addresses given as `0x12+0x34`, one function per output line.
-pub async fn names(addresses: &str) -> Result<Vec<u8>, ProfileError> {
-    let _look = look().await?;
-    ask(&["names"], Some(addresses), None).await
+pub async fn symbolize(addresses: &str) -> Result<Vec<u8>, ProfileError> {
+    let _permit = lock_observer().await?;
+    run_observer(&["names"], Some(addresses), None).await
 }
 
 /// Runs an observer. `starting` is released on its first output byte, which signals that it has
 /// attached.
-async fn ask(
-    words: &[&str],
+async fn run_observer(
+    args: &[&str],
     input: Option<&str>,
     starting: Option<SemaphorePermit<'static>>,
 ) -> Result<Vec<u8>, ProfileError> {
-    let mut observer = Command::new(OWN)
+    let mut observer = Command::new(SELF_EXE)
         .arg0(OBSERVER)
-        .args(words)
+        .args(args)
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .kill_on_drop(true)
         .spawn()?;
-    let _leave = Leave::new(&observer);
+    let _permission = PtracePermission::new(&observer);
     let mut stdin = observer.stdin.take();
     if let Some(pipe) = &mut stdin {
         // The leading newline signals that permission is granted. If the write fails, the observer
@@ -134,11 +139,11 @@ async fn ask(
         // A failed observer writes nothing here and reports the cause on stderr.
         let _ = stdout.read_u8().await;
     }
-    let seen = observer.wait_with_output().await?;
+    let output = observer.wait_with_output().await?;
     drop(stdin);
-    if seen.status.success() {
-        return Ok(seen.stdout);
+    if output.status.success() {
+        return Ok(output.stdout);
     }
-    let why = String::from_utf8_lossy(&seen.stderr).trim().to_owned();
-    Err(ProfileError::Failed(if why.is_empty() { seen.status.to_string() } else { why }))
+    let stderr = String::from_utf8_lossy(&output.stderr).trim().to_owned();
+    Err(ProfileError::Failed(if stderr.is_empty() { output.status.to_string() } else { stderr }))
 }

@@ -14,25 +14,25 @@ use nix::{
 };
 
 /// Number of stack bytes to copy; enough for hundreds of frames.
-const DEPTH: usize = 128 * 1024;
+const STACK_COPY_BYTES: usize = 128 * 1024;
 
 /// The registers and stack memory needed to unwind a thread.
-pub(crate) struct Look {
+pub(crate) struct ThreadSnapshot {
     /// Instruction pointer.
-    pub(crate) place: u64,
+    pub(crate) pc: u64,
     pub(crate) registers: UnwindRegsNative,
-    top: u64,
+    sp: u64,
     stack: Vec<u8>,
 }
 
 /// Keeps a thread stopped until dropped.
-struct Stopped {
+struct StoppedThread {
     thread: Pid,
     /// A signal intercepted while stopping, to be delivered on detach.
     signal: Option<Signal>,
 }
 
-impl Stopped {
+impl StoppedThread {
     fn new(thread: Pid) -> Result<Self, Errno> {
         ptrace::seize(thread, Options::empty())?;
         // From here on, `Drop` detaches on every path.
@@ -45,33 +45,36 @@ impl Stopped {
     }
 }
 
-impl Drop for Stopped {
+impl Drop for StoppedThread {
     fn drop(&mut self) {
         // An error means that the thread has exited.
         let _ = ptrace::detach(self.thread, self.signal);
     }
 }
 
-impl Look {
+impl ThreadSnapshot {
     /// Captures a snapshot of a thread.
     ///
     /// # Errors
     /// `ESRCH` if the thread has exited, `EPERM` if tracing is not permitted.
-    pub(crate) fn at(thread: i32, memory: &File) -> Result<Self, Errno> {
-        let stopped = Stopped::new(Pid::from_raw(thread))?;
-        let (place, top, registers) = registers(stopped.thread)?;
-        let mut stack = vec![0; DEPTH];
+    pub(crate) fn capture(thread: i32, memory: &File) -> Result<Self, Errno> {
+        let stopped = StoppedThread::new(Pid::from_raw(thread))?;
+        let (pc, sp, registers) = registers(stopped.thread)?;
+        let mut stack = vec![0; STACK_COPY_BYTES];
         // The read is short if the stack is smaller than the buffer.
-        let length = memory.read_at(&mut stack, top).unwrap_or_default();
+        let length = memory.read_at(&mut stack, sp).unwrap_or_default();
         drop(stopped);
         stack.truncate(length);
-        Ok(Self { place, registers, top, stack })
+        Ok(Self { pc, registers, sp, stack })
     }
 
     /// Reads a word from the copied stack. Fails if `address` is outside it.
-    pub(crate) fn word(&self, address: u64) -> Result<u64, ()> {
-        let at = address.checked_sub(self.top).and_then(|at| usize::try_from(at).ok()).ok_or(())?;
-        let bytes = self.stack.get(at..).and_then(<[u8]>::first_chunk).ok_or(())?;
+    pub(crate) fn read_word(&self, address: u64) -> Result<u64, ()> {
+        let offset = address
+            .checked_sub(self.sp)
+            .and_then(|offset| usize::try_from(offset).ok())
+            .ok_or(())?;
+        let bytes = self.stack.get(offset..).and_then(<[u8]>::first_chunk).ok_or(())?;
         Ok(u64::from_ne_bytes(*bytes))
     }
 }
@@ -79,8 +82,8 @@ impl Look {
 /// Returns the instruction pointer, the stack pointer and the registers needed for unwinding.
 #[cfg(target_arch = "x86_64")]
 fn registers(thread: Pid) -> Result<(u64, u64, UnwindRegsNative), Errno> {
-    let all = ptrace::getregs(thread)?;
-    Ok((all.rip, all.rsp, UnwindRegsNative::new(all.rip, all.rsp, all.rbp)))
+    let regs = ptrace::getregs(thread)?;
+    Ok((regs.rip, regs.rsp, UnwindRegsNative::new(regs.rip, regs.rsp, regs.rbp)))
 }
 
 #[cfg(target_arch = "aarch64")]

@@ -6,9 +6,9 @@ use std::{fs, io, time::Duration};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CpuTime {
     /// Time spent on a CPU.
-    pub ran: Duration,
+    pub on_cpu: Duration,
     /// Time spent runnable but waiting for a CPU.
-    pub waited: Duration,
+    pub run_queue_wait: Duration,
 }
 
 /// Lists the current threads of a process.
@@ -26,11 +26,11 @@ pub fn thread_name(process: u32, thread: i32) -> String {
 }
 
 /// Returns a thread's CPU time, or `None` if it has exited or `schedstat` is unavailable.
-pub fn cpu_time_of(process: u32, thread: i32) -> Option<CpuTime> {
+pub fn thread_cpu_time(process: u32, thread: i32) -> Option<CpuTime> {
     let text = read(process, thread, "schedstat")?;
     let mut nanos = text.split_whitespace().map(|number| number.parse().ok());
     let mut next = || nanos.next()?.map(Duration::from_nanos);
-    Some(CpuTime { ran: next()?, waited: next()? })
+    Some(CpuTime { on_cpu: next()?, run_queue_wait: next()? })
 }
 
 /// Returns a thread's state letter, such as `R` for running, or `None` if it has exited.
@@ -50,8 +50,8 @@ mod tests {
 
     #[test]
     fn finds_running_thread_of_this_process() {
-        let own = std::process::id();
-        let running = thread_ids(own).unwrap().into_iter().find(|id| state(own, *id) == Some('R'));
-        assert!(!thread_name(own, running.unwrap()).is_empty());
+        let pid = std::process::id();
+        let running = thread_ids(pid).unwrap().into_iter().find(|id| state(pid, *id) == Some('R'));
+        assert!(!thread_name(pid, running.unwrap()).is_empty());
     }
 }

@@ -9,8 +9,8 @@ pub trait Authority: Send + Sync + 'static {
     /// Decides whether the service with this SPIFFE URI may connect.
     ///
     /// Called for each connection after the TLS handshake. If it returns `None` or exceeds
-    /// [`crate::Limits::authority`], the proxy falls back to the intentions in its plan.
-    fn ask(&self, uri: &str) -> impl Future<Output = Option<Decision>> + Send;
+    /// [`crate::Limits::authorize_timeout`], the proxy falls back to the intentions in its plan.
+    fn authorize(&self, uri: &str) -> impl Future<Output = Option<Decision>> + Send;
 }
 
 /// An authority that always defers to the plan.
@@ -18,7 +18,7 @@ pub trait Authority: Send + Sync + 'static {
 pub struct PlanAlone;
 
 impl Authority for PlanAlone {
-    async fn ask(&self, _uri: &str) -> Option<Decision> {
+    async fn authorize(&self, _uri: &str) -> Option<Decision> {
         None
     }
 }

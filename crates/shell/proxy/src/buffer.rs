@@ -9,7 +9,7 @@ use std::{
 /// Buffer size in bytes: four TLS records.
 pub(crate) const SIZE: usize = 64 * 1024;
 /// Maximum number of free buffers per thread.
-const KEPT: usize = 32;
+const MAX_POOLED: usize = 32;
 
 thread_local! {
     static FREE: RefCell<Vec<Box<[u8]>>> = const { RefCell::new(Vec::new()) };
@@ -21,8 +21,8 @@ pub(crate) struct Buffer(Box<[u8]>);
 
 impl Buffer {
     pub(crate) fn take() -> Self {
-        let kept = FREE.with_borrow_mut(Vec::pop);
-        Self(kept.unwrap_or_else(|| vec![0; SIZE].into_boxed_slice()))
+        let pooled = FREE.with_borrow_mut(Vec::pop);
+        Self(pooled.unwrap_or_else(|| vec![0; SIZE].into_boxed_slice()))
     }
 }
 
@@ -32,7 +32,7 @@ impl Drop for Buffer {
         // The thread-local pool may already be destroyed during thread exit.
         let _ = FREE.try_with(|free| {
             let mut free = free.borrow_mut();
-            if free.len() < KEPT {
+            if free.len() < MAX_POOLED {
                 free.push(bytes);
             }
         });

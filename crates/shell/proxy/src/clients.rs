@@ -16,11 +16,11 @@ use crate::limits::Limits;
 pub(crate) struct Clients {
     half_open: usize,
     open: usize,
-    all: Mutex<All>,
+    table: Mutex<ClientTable>,
 }
 
 #[derive(Debug, Default)]
-struct All {
+struct ClientTable {
     next: u64,
     clients: HashMap<IpAddr, Client>,
 }
@@ -34,36 +34,40 @@ struct Client {
 
 /// A slot for a pending handshake, released on drop.
 #[derive(Debug)]
-pub(crate) struct Newcomer {
+pub(crate) struct HandshakePermit {
     clients: Arc<Clients>,
     address: IpAddr,
-    number: u64,
+    id: u64,
     /// Cancelled when this handshake is evicted by a newer one.
     pub(crate) evicted: CancellationToken,
 }
 
 /// A slot for an authorized connection, released on drop.
 #[derive(Debug)]
-pub(crate) struct Guest {
+pub(crate) struct ConnectionPermit {
     clients: Arc<Clients>,
     address: IpAddr,
 }
 
 impl Clients {
     pub(crate) fn new(limits: &Limits) -> Arc<Self> {
-        let Limits { half_open, open, .. } = *limits;
-        Arc::new(Self { half_open: half_open.max(1), open, all: Mutex::default() })
+        let Limits { max_handshakes, max_connections, .. } = *limits;
+        Arc::new(Self {
+            half_open: max_handshakes.max(1),
+            open: max_connections,
+            table: Mutex::default(),
+        })
     }
 
     /// Reserves a handshake slot, evicting the client's oldest handshake if necessary. Returns
     /// `None` if the client is at its connection limit.
-    pub(crate) fn enter(self: &Arc<Self>, address: IpAddr) -> Option<Newcomer> {
-        let address = whole(address);
+    pub(crate) fn begin_handshake(self: &Arc<Self>, address: IpAddr) -> Option<HandshakePermit> {
+        let address = client_key(address);
         let evicted = CancellationToken::new();
-        let mut all = self.locked();
-        all.next += 1;
-        let number = all.next;
-        let client = all.clients.entry(address).or_default();
+        let mut table = self.lock();
+        table.next += 1;
+        let id = table.next;
+        let client = table.clients.entry(address).or_default();
         if client.open >= self.open {
             return None;
         }
@@ -72,47 +76,47 @@ impl Clients {
         {
             oldest.cancel();
         }
-        client.half_open.insert(number, evicted.clone());
-        Some(Newcomer { clients: Arc::clone(self), address, number, evicted })
+        client.half_open.insert(id, evicted.clone());
+        Some(HandshakePermit { clients: Arc::clone(self), address, id, evicted })
     }
 
-    fn locked(&self) -> MutexGuard<'_, All> {
-        self.all.lock()
+    fn lock(&self) -> MutexGuard<'_, ClientTable> {
+        self.table.lock()
     }
 
-    fn leave(&self, address: IpAddr, leave: impl FnOnce(&mut Client)) {
-        let mut all = self.locked();
-        let Some(client) = all.clients.get_mut(&address) else { return };
-        leave(client);
+    fn update(&self, address: IpAddr, change: impl FnOnce(&mut Client)) {
+        let mut table = self.lock();
+        let Some(client) = table.clients.get_mut(&address) else { return };
+        change(client);
         if client.open == 0 && client.half_open.is_empty() {
-            all.clients.remove(&address);
+            table.clients.remove(&address);
         }
     }
 }
 
-impl Newcomer {
+impl HandshakePermit {
     /// Converts the handshake slot into a connection slot.
-    pub(crate) fn let_in(self) -> Guest {
-        let guest = Guest { clients: Arc::clone(&self.clients), address: self.address };
-        self.clients.leave(self.address, |client| client.open += 1);
-        guest
+    pub(crate) fn admit(self) -> ConnectionPermit {
+        let permit = ConnectionPermit { clients: Arc::clone(&self.clients), address: self.address };
+        self.clients.update(self.address, |client| client.open += 1);
+        permit
     }
 }
 
-impl Drop for Newcomer {
+impl Drop for HandshakePermit {
     fn drop(&mut self) {
-        self.clients.leave(self.address, |client| drop(client.half_open.remove(&self.number)));
+        self.clients.update(self.address, |client| drop(client.half_open.remove(&self.id)));
     }
 }
 
-impl Drop for Guest {
+impl Drop for ConnectionPermit {
     fn drop(&mut self) {
-        self.clients.leave(self.address, |client| client.open = client.open.saturating_sub(1));
+        self.clients.update(self.address, |client| client.open = client.open.saturating_sub(1));
     }
 }
 
 /// Normalizes an address for accounting. An IPv6 /64 counts as one client.
-fn whole(address: IpAddr) -> IpAddr {
+fn client_key(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) => {
             let [a, b, c, d, ..] = address.segments();
@@ -127,30 +131,30 @@ mod tests {
     use super::*;
 
     fn clients() -> Arc<Clients> {
-        Clients::new(&Limits { half_open: 2, open: 1, ..Limits::default() })
+        Clients::new(&Limits { max_handshakes: 2, max_connections: 1, ..Limits::default() })
     }
 
     #[test]
     fn evicts_oldest_handshake() {
         let clients = clients();
         let address = "10.0.0.1".parse().unwrap();
-        let first = clients.enter(address).unwrap();
-        let second = clients.enter(address).unwrap();
-        let other = clients.enter("10.0.0.2".parse().unwrap()).unwrap();
+        let first = clients.begin_handshake(address).unwrap();
+        let second = clients.begin_handshake(address).unwrap();
+        let other = clients.begin_handshake("10.0.0.2".parse().unwrap()).unwrap();
         assert!(!first.evicted.is_cancelled());
-        let third = clients.enter(address).unwrap();
+        let third = clients.begin_handshake(address).unwrap();
         assert!(first.evicted.is_cancelled());
-        assert!([&second, &third, &other].iter().all(|one| !one.evicted.is_cancelled()));
+        assert!([&second, &third, &other].iter().all(|permit| !permit.evicted.is_cancelled()));
     }
 
     #[test]
     fn rejects_connections_over_limit_until_one_closes() {
         let clients = clients();
         let [address, neighbour] = ["2001:db8::1", "2001:db8::2"].map(|text| text.parse().unwrap());
-        let guest = clients.enter(address).unwrap().let_in();
-        assert!(clients.enter(neighbour).is_none());
-        drop(guest);
-        drop(clients.enter(neighbour).unwrap());
-        assert!(clients.locked().clients.is_empty());
+        let permit = clients.begin_handshake(address).unwrap().admit();
+        assert!(clients.begin_handshake(neighbour).is_none());
+        drop(permit);
+        drop(clients.begin_handshake(neighbour).unwrap());
+        assert!(clients.lock().clients.is_empty());
     }
 }

@@ -10,18 +10,18 @@ use tokio_rustls::TlsStream;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
-    counters::{Counters, Open},
+    counters::{Counters, OpenGuard},
     limits::Limits,
     read_ahead::ReadAhead,
-    relay::{Broken, Tally, relay},
-    socket::{Abort, Local, Transmit},
+    relay::{ByteCounters, RelayError, relay},
+    socket::{Abort, LocalStream, Transmit},
     suspension::Suspension,
 };
 
 /// An authenticated TLS connection to another proxy.
-pub(crate) type Encrypted = TlsStream<ReadAhead>;
+pub(crate) type MeshStream = TlsStream<ReadAhead>;
 
-impl Transmit for Encrypted {
+impl Transmit for MeshStream {
     fn poll_transmitted(&self, cx: &mut Context<'_>) -> Poll<()> {
         self.get_ref().0.get_ref().poll_transmitted(cx)
     }
@@ -29,15 +29,15 @@ impl Transmit for Encrypted {
 
 /// The reason why a connection ended.
 #[derive(Debug)]
-pub(crate) enum End {
+pub(crate) enum CloseReason {
     /// Both sides closed cleanly.
-    Whole,
+    Clean,
     /// One side failed.
-    Broken(Broken),
+    Broken(RelayError),
     /// Authorization was revoked.
-    Cut,
+    Revoked,
     /// The drain timeout expired during shutdown or suspension.
-    Late,
+    DrainTimeout,
 }
 
 /// State shared by all connections of a proxy.
@@ -48,35 +48,35 @@ pub(crate) struct Connections {
     /// Tracks all tasks, so that shutdown can wait for them.
     pub(crate) tasks: TaskTracker,
     /// Cancelled to terminate all remaining connections.
-    pub(crate) end: CancellationToken,
+    pub(crate) force_close: CancellationToken,
     pub(crate) suspension: Suspension,
 }
 
 impl Connections {
-    /// Relays data until both sides close, one fails, or `cut` completes. Resets both sides unless
+    /// Relays data until both sides close, one fails, or `revoked` completes. Resets both sides unless
     /// they closed cleanly.
-    pub(crate) async fn carry(
+    pub(crate) async fn proxy_connection(
         &self,
-        mut plain: Local,
-        mut tls: Encrypted,
-        tally: Tally<'_>,
-        cut: impl Future<Output = ()>,
-    ) -> End {
-        let _open = Open::new(&self.counters);
+        mut plain: LocalStream,
+        mut tls: MeshStream,
+        byte_counters: ByteCounters<'_>,
+        revoked: impl Future<Output = ()>,
+    ) -> CloseReason {
+        let _open = OpenGuard::new(&self.counters);
         // Arm the reset up front so that it also applies if this process is killed. Otherwise the
         // kernel would close both sockets cleanly, and a truncated stream would look complete.
         plain.abort();
         tls.get_ref().0.get_ref().abort();
-        let end = tokio::select! {
-            result = relay(&mut plain, &mut tls, tally, self.limits.linger) => result.map_or_else(End::Broken, |()| End::Whole),
-            () = cut => End::Cut,
-            () = self.end.cancelled() => End::Late,
-            () = self.suspension.clone().outlasts(self.limits.drain) => End::Late,
+        let close_reason = tokio::select! {
+            result = relay(&mut plain, &mut tls, byte_counters, self.limits.linger) => result.map_or_else(CloseReason::Broken, |()| CloseReason::Clean),
+            () = revoked => CloseReason::Revoked,
+            () = self.force_close.cancelled() => CloseReason::DrainTimeout,
+            () = self.suspension.clone().outlasts(self.limits.drain) => CloseReason::DrainTimeout,
         };
-        if matches!(end, End::Whole) {
+        if matches!(close_reason, CloseReason::Clean) {
             plain.cancel_abort();
             tls.get_ref().0.get_ref().cancel_abort();
         }
-        end
+        close_reason
     }
 }

@@ -56,22 +56,22 @@ counters! {
 
 /// Counts a connection as open until dropped.
 #[derive(Debug)]
-pub(crate) struct Open<'c>(&'c Counters);
+pub(crate) struct OpenGuard<'c>(&'c Counters);
 
-impl<'c> Open<'c> {
+impl<'c> OpenGuard<'c> {
     pub(crate) fn new(counters: &'c Counters) -> Self {
-        count(&counters.open);
+        increment(&counters.open);
         Self(counters)
     }
 }
 
-impl Drop for Open<'_> {
+impl Drop for OpenGuard<'_> {
     fn drop(&mut self) {
         self.0.open.fetch_sub(1, Relaxed);
     }
 }
 
-pub(crate) fn count(counter: &AtomicU64) {
+pub(crate) fn increment(counter: &AtomicU64) {
     add(counter, 1);
 }
 

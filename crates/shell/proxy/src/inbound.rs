@@ -4,7 +4,7 @@
 use std::{io::ErrorKind, net::SocketAddr, sync::Arc, time::Duration};
 
 use mesh::{Decision, Inbound, Plan};
-use pki::{ServiceIdentity, service_uri_of};
+use pki::{ServiceIdentity, leaf_uri};
 use rustls::ServerConfig;
 use tokio::{
     net::TcpStream,
@@ -15,42 +15,42 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::{
     authorizer::Authority,
-    clients::{Clients, Newcomer},
-    connection::{Connections, Encrypted, End},
-    counters::count,
+    clients::{Clients, HandshakePermit},
+    connection::{CloseReason, Connections, MeshStream},
+    counters::increment,
     listener::Listener,
-    log_throttle::Remark,
+    log_throttle::ThrottledLog,
     read_ahead::ReadAhead,
-    relay::Tally,
+    relay::ByteCounters,
     settings::Settings,
-    socket::{Abort, Local},
+    socket::{Abort, LocalStream},
 };
 
 /// The current inbound TLS configuration and rules. Replaced only when these change, not on every
 /// plan update.
 #[derive(Debug)]
-struct Gate {
+struct InboundPolicy {
     plan: Arc<Plan>,
     identity: ServiceIdentity,
     tls: Arc<ServerConfig>,
 }
 
 /// Maximum time that the plan may lag behind the authority.
-const CATCH_UP: Duration = Duration::from_secs(90);
+const MAX_PLAN_LAG: Duration = Duration::from_secs(90);
 
 /// The reason why an inbound handshake failed.
 #[derive(Debug)]
-enum Unmet {
+enum HandshakeFailure {
     /// The client disconnected, as TCP health checks do.
-    HungUp,
-    Refused(String),
+    Disconnected,
+    Rejected(String),
 }
 
 /// The inbound listener and its state.
 #[derive(Debug)]
-pub(crate) struct Callers<A> {
+pub(crate) struct InboundProxy<A> {
     shared: Arc<Shared<A>>,
-    gate: watch::Sender<Option<Arc<Gate>>>,
+    policy: watch::Sender<Option<Arc<InboundPolicy>>>,
     listener: Option<(mesh::Listen, Listener)>,
 }
 
@@ -59,35 +59,41 @@ struct Shared<A> {
     authority: A,
     connections: Connections,
     clients: Arc<Clients>,
-    denials: Remark,
-    failures: Remark,
+    denials: ThrottledLog,
+    failures: ThrottledLog,
 }
 
-impl<A: Authority> Callers<A> {
+impl<A: Authority> InboundProxy<A> {
     pub(crate) fn new(authority: A, connections: Connections) -> Self {
         let clients = Clients::new(&connections.limits);
         let (denials, failures) = Default::default();
         let shared = Arc::new(Shared { authority, connections, clients, denials, failures });
-        Self { shared, gate: watch::Sender::new(None), listener: None }
+        Self { shared, policy: watch::Sender::new(None), listener: None }
     }
 
     /// Applies new settings to both future and established connections.
     pub(crate) async fn apply(&mut self, settings: &Settings) {
-        let wanted = settings.plan.inbound.as_ref().map(|inbound| &inbound.listen);
-        if self.listener.as_ref().map(|(at, _)| at) != wanted {
+        let listen_addr = settings.plan.inbound.as_ref().map(|inbound| &inbound.listen);
+        if self.listener.as_ref().map(|(addr, _)| addr) != listen_addr {
             self.close().await;
         }
-        let Some(wanted) = wanted else {
-            self.gate.send_replace(None);
+        let Some(listen_addr) = listen_addr else {
+            self.policy.send_replace(None);
             return;
         };
-        self.change_gate(settings);
+        self.update_policy(settings);
         if self.listener.is_none() {
-            let what = format!("calls to {}", settings.plan.service);
-            let (shared, gate) = (Arc::clone(&self.shared), self.gate.subscribe());
-            let take = move |stream, from| Shared::take(&shared, stream, from, gate.clone());
-            let listener = Listener::start(&self.shared.connections, wanted.clone(), what, take);
-            self.listener = Some((wanted.clone(), listener));
+            let description = format!("calls to {}", settings.plan.service);
+            let (shared, policy) = (Arc::clone(&self.shared), self.policy.subscribe());
+            let on_accept =
+                move |stream, from| Shared::accept(&shared, stream, from, policy.clone());
+            let listener = Listener::start(
+                &self.shared.connections,
+                listen_addr.clone(),
+                description,
+                on_accept,
+            );
+            self.listener = Some((listen_addr.clone(), listener));
         }
     }
 
@@ -98,21 +104,22 @@ impl<A: Authority> Callers<A> {
         }
     }
 
-    fn change_gate(&self, settings: &Settings) {
+    fn update_policy(&self, settings: &Settings) {
         let Settings { plan, identity } = settings;
-        let is_same = |gate: &Gate| {
-            gate.identity == *identity
-                && gate.plan.inbound == plan.inbound
-                && gate.plan.trust == plan.trust
+        let is_same = |policy: &InboundPolicy| {
+            policy.identity == *identity
+                && policy.plan.inbound == plan.inbound
+                && policy.plan.trust == plan.trust
         };
-        if self.gate.borrow().as_deref().is_some_and(is_same) {
+        if self.policy.borrow().as_deref().is_some_and(is_same) {
             return;
         }
-        let callers = plan.trust.of_callers();
+        let callers = plan.trust.inbound_bundles();
         match identity.server_config(&callers.iter().collect::<Vec<_>>()) {
             Ok(tls) => {
-                let gate = Gate { plan: Arc::clone(plan), identity: identity.clone(), tls };
-                self.gate.send_replace(Some(Arc::new(gate)));
+                let policy =
+                    InboundPolicy { plan: Arc::clone(plan), identity: identity.clone(), tls };
+                self.policy.send_replace(Some(Arc::new(policy)));
             }
             Err(error) => tracing::error!(
                 "cannot apply the new TLS settings; keeping the previous certificate and rules: \
@@ -124,19 +131,19 @@ impl<A: Authority> Callers<A> {
 
 impl<A: Authority> Shared<A> {
     /// Spawns a task for an accepted connection, unless the client is over its limit.
-    fn take(
+    fn accept(
         this: &Arc<Self>,
         stream: TcpStream,
         from: SocketAddr,
-        gate: watch::Receiver<Option<Arc<Gate>>>,
+        policy: watch::Receiver<Option<Arc<InboundPolicy>>>,
     ) {
-        let Some(newcomer) = this.clients.enter(from.ip()) else {
-            count(&this.connections.counters.failed_handshakes);
-            this.failures.say(format_args!("{from} has too many connections"));
+        let Some(permit) = this.clients.begin_handshake(from.ip()) else {
+            increment(&this.connections.counters.failed_handshakes);
+            this.failures.warn(format_args!("{from} has too many connections"));
             return;
         };
         let shared = Arc::clone(this);
-        let task = async move { shared.serve(stream, from, newcomer, gate).await };
+        let task = async move { shared.serve(stream, from, permit, policy).await };
         this.connections.tasks.spawn(task);
     }
 
@@ -144,50 +151,55 @@ impl<A: Authority> Shared<A> {
         &self,
         stream: TcpStream,
         from: SocketAddr,
-        newcomer: Newcomer,
-        mut gate: watch::Receiver<Option<Arc<Gate>>>,
+        permit: HandshakePermit,
+        mut policy: watch::Receiver<Option<Arc<InboundPolicy>>>,
     ) {
         let counters = &self.connections.counters;
-        let Some(now) = gate.borrow_and_update().clone() else { return };
-        let Some(inbound) = &now.plan.inbound else { return };
-        let tls = match self.handshake(stream, &now.tls, inbound.handshake_timeout, &newcomer).await
+        let Some(current) = policy.borrow_and_update().clone() else { return };
+        let Some(inbound) = &current.plan.inbound else { return };
+        let tls = match self
+            .handshake(stream, &current.tls, inbound.handshake_timeout, &permit)
+            .await
         {
             Ok(tls) => tls,
-            Err(why) => {
-                count(&counters.failed_handshakes);
-                return match why {
-                    Unmet::HungUp => {
+            Err(reason) => {
+                increment(&counters.failed_handshakes);
+                return match reason {
+                    HandshakeFailure::Disconnected => {
                         tracing::debug!("{from} disconnected before completing the TLS handshake")
                     }
-                    Unmet::Refused(why) => {
-                        self.failures.say(format_args!("TLS handshake with {from} failed: {why}"));
+                    HandshakeFailure::Rejected(reason) => {
+                        self.failures
+                            .warn(format_args!("TLS handshake with {from} failed: {reason}"));
                     }
                 };
             }
         };
-        let uri = service_uri_of(tls.get_ref().1.peer_certificates().unwrap_or_default());
+        let uri = leaf_uri(tls.get_ref().1.peer_certificates().unwrap_or_default());
         let uri = uri.unwrap_or_default();
-        let decision = self.decide(&uri, &gate).await;
+        let decision = self.decide(&uri, &policy).await;
         if !decision.allowed {
-            count(&counters.denials);
+            increment(&counters.denials);
             tls.get_ref().0.get_ref().abort();
             let reason = decision.reason;
-            return self.denials.say(format_args!("denied connection from {uri:?}: {reason}"));
+            return self.denials.warn(format_args!("denied connection from {uri:?}: {reason}"));
         }
-        let _guest = newcomer.let_in();
-        let Some(application) = self.application(inbound).await else {
+        let _permit = permit.admit();
+        let Some(application) = self.connect_application(inbound).await else {
             tls.get_ref().0.get_ref().abort();
             return;
         };
-        count(&counters.inbound_connections);
-        let tally = Tally {
+        increment(&counters.inbound_connections);
+        let byte_counters = ByteCounters {
             encrypted: &counters.inbound_bytes_sent,
             decrypted: &counters.inbound_bytes_received,
         };
-        let cut = no_longer_allowed(&uri, gate);
-        if let End::Cut = self.connections.carry(application, tls, tally, cut).await {
-            count(&counters.cut);
-            self.denials.say(format_args!("closed connection from {uri:?}: no longer authorized"));
+        let revoked = wait_for_revocation(&uri, policy);
+        if let CloseReason::Revoked =
+            self.connections.proxy_connection(application, tls, byte_counters, revoked).await
+        {
+            increment(&counters.cut);
+            self.denials.warn(format_args!("closed connection from {uri:?}: no longer authorized"));
         }
     }
 
@@ -196,25 +208,30 @@ impl<A: Authority> Shared<A> {
         stream: TcpStream,
         tls: &Arc<ServerConfig>,
         limit: Duration,
-        newcomer: &Newcomer,
-    ) -> Result<Encrypted, Unmet> {
-        let refused = |why: &str| Err(Unmet::Refused(why.to_owned()));
+        permit: &HandshakePermit,
+    ) -> Result<MeshStream, HandshakeFailure> {
+        let rejected = |reason: &str| Err(HandshakeFailure::Rejected(reason.to_owned()));
         let accept = TlsAcceptor::from(Arc::clone(tls)).accept(ReadAhead::new(stream));
         tokio::select! {
             result = timeout(limit, accept) => match result {
                 Ok(Ok(stream)) => Ok(stream.into()),
-                Ok(Err(error)) if error.kind() == ErrorKind::UnexpectedEof => Err(Unmet::HungUp),
-                Ok(Err(error)) => refused(&pki::why_refused(&error)),
-                Err(_) => refused(&format!("timed out after {limit:?}")),
+                Ok(Err(error)) if error.kind() == ErrorKind::UnexpectedEof => Err(HandshakeFailure::Disconnected),
+                Ok(Err(error)) => rejected(&pki::describe_handshake_error(&error)),
+                Err(_) => rejected(&format!("timed out after {limit:?}")),
             },
-            () = newcomer.evicted.cancelled() => refused("too many pending handshakes from this address"),
-            () = self.connections.end.cancelled() => refused("the proxy is shutting down"),
+            () = permit.evicted.cancelled() => rejected("too many pending handshakes from this address"),
+            () = self.connections.force_close.cancelled() => rejected("the proxy is shutting down"),
         }
     }
 
     /// Authorizes through the authority, falling back to the plan if it is unavailable.
-    async fn decide(&self, uri: &str, gate: &watch::Receiver<Option<Arc<Gate>>>) -> Decision {
-        let answer = timeout(self.connections.limits.authority, self.authority.ask(uri)).await;
+    async fn decide(
+        &self,
+        uri: &str,
+        policy: &watch::Receiver<Option<Arc<InboundPolicy>>>,
+    ) -> Decision {
+        let decision =
+            timeout(self.connections.limits.authorize_timeout, self.authority.authorize(uri)).await;
         // A handshake may have begun before the listener was closed.
         if self.connections.suspension.is_active() {
             return Decision {
@@ -223,26 +240,29 @@ impl<A: Authority> Shared<A> {
                 rule: None,
             };
         }
-        answer.ok().flatten().unwrap_or_else(|| by_plan(uri, gate.borrow().as_deref()))
+        decision
+            .ok()
+            .flatten()
+            .unwrap_or_else(|| authorize_by_plan(uri, policy.borrow().as_deref()))
     }
 
-    async fn application(&self, inbound: &Inbound) -> Option<Local> {
+    async fn connect_application(&self, inbound: &Inbound) -> Option<LocalStream> {
         let Inbound { application, application_timeout: limit, .. } = inbound;
-        let why = match timeout(*limit, Local::connect(application)).await {
+        let reason = match timeout(*limit, LocalStream::connect(application)).await {
             Ok(Ok(stream)) => return Some(stream),
             Ok(Err(error)) => error.to_string(),
             Err(_) => format!("timed out after {limit:?}"),
         };
-        count(&self.connections.counters.failed_applications);
+        increment(&self.connections.counters.failed_applications);
         self.failures
-            .say(format_args!("cannot connect to the application at {application}: {why}"));
+            .warn(format_args!("cannot connect to the application at {application}: {reason}"));
         None
     }
 }
 
-fn by_plan(uri: &str, gate: Option<&Gate>) -> Decision {
-    match gate {
-        Some(gate) => gate.plan.authorize(uri),
+fn authorize_by_plan(uri: &str, policy: Option<&InboundPolicy>) -> Decision {
+    match policy {
+        Some(policy) => policy.plan.authorize(uri),
         None => Decision {
             allowed: false,
             reason: "The proxy has no inbound listener".into(),
@@ -254,20 +274,20 @@ fn by_plan(uri: &str, gate: Option<&Gate>) -> Decision {
 /// Completes when the plan denies this client.
 ///
 /// The authority may allow a client before the plan does. If the plan has not caught up within
-/// [`CATCH_UP`], the permission is assumed to have been revoked in the meantime.
-async fn no_longer_allowed(uri: &str, mut gate: watch::Receiver<Option<Arc<Gate>>>) {
-    let deadline = Instant::now() + CATCH_UP;
+/// [`MAX_PLAN_LAG`], the permission is assumed to have been revoked in the meantime.
+async fn wait_for_revocation(uri: &str, mut policy: watch::Receiver<Option<Arc<InboundPolicy>>>) {
+    let deadline = Instant::now() + MAX_PLAN_LAG;
     let mut was_allowed = false;
     loop {
-        let is_allowed = by_plan(uri, gate.borrow_and_update().as_deref()).allowed;
+        let is_allowed = authorize_by_plan(uri, policy.borrow_and_update().as_deref()).allowed;
         if was_allowed && !is_allowed {
             return;
         }
         was_allowed = is_allowed;
         let changed = if was_allowed {
-            gate.changed().await
+            policy.changed().await
         } else {
-            match timeout_at(deadline, gate.changed()).await {
+            match timeout_at(deadline, policy.changed()).await {
                 Ok(changed) => changed,
                 Err(_) => return,
             }

@@ -7,15 +7,15 @@ use std::time::Duration;
 pub struct Limits {
     /// Maximum pending handshakes per client address. Exceeding it evicts the oldest, so stalled
     /// handshakes cannot block new ones.
-    pub half_open: usize,
+    pub max_handshakes: usize,
     /// Maximum open connections per client address; further ones are rejected.
-    pub open: usize,
+    pub max_connections: usize,
     /// Timeout for an authorization decision from the authority.
-    pub authority: Duration,
+    pub authorize_timeout: Duration,
     /// Time for which an unreachable instance is used only as a last resort.
-    pub avoid: Duration,
+    pub ejection_time: Duration,
     /// Maximum number of instances tried per outbound connection.
-    pub tries: usize,
+    pub max_dial_attempts: usize,
     /// Grace period for open connections on shutdown or suspension.
     pub drain: Duration,
     /// Maximum time to deliver a failed side's remaining data to the other side.
@@ -25,11 +25,11 @@ pub struct Limits {
 impl Default for Limits {
     fn default() -> Self {
         Self {
-            half_open: 1_024,
-            open: 32_768,
-            authority: Duration::from_secs(2),
-            avoid: Duration::from_secs(10),
-            tries: 5,
+            max_handshakes: 1_024,
+            max_connections: 32_768,
+            authorize_timeout: Duration::from_secs(2),
+            ejection_time: Duration::from_secs(10),
+            max_dial_attempts: 5,
             drain: Duration::from_secs(10),
             linger: Duration::from_secs(600),
         }

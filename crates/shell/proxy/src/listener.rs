@@ -12,12 +12,12 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::{
     connection::Connections,
-    socket::{Local, prepare},
+    socket::{LocalStream, configure_tcp},
     unix_listener::SocketFile,
 };
 
 /// Delay before retrying when the address is in use or file descriptors are exhausted.
-const PAUSE: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The kernel lowers this to its maximum (`net.core.somaxconn`).
 const BACKLOG: u32 = i32::MAX.cast_unsigned();
 
@@ -30,33 +30,34 @@ pub(crate) struct Listener {
 }
 
 impl Listener {
-    /// Spawns a loop that passes each connection to `take`. Binding is retried until it succeeds.
+    /// Spawns a loop that passes each connection to `on_accept`. Binding is retried until it succeeds.
     pub(crate) fn start(
         connections: &Connections,
-        at: Listen,
-        what: String,
-        take: impl FnMut(TcpStream, SocketAddr) + Send + 'static,
+        addr: Listen,
+        description: String,
+        on_accept: impl FnMut(TcpStream, SocketAddr) + Send + 'static,
     ) -> Self {
-        Self::spawn(connections, async move { listen(&at, &what, take).await })
+        Self::spawn(connections, async move { listen(&addr, &description, on_accept).await })
     }
 
     /// Like [`Self::start`], for an upstream listener, which may also be a Unix socket.
     pub(crate) fn start_local(
         connections: &Connections,
-        at: Bind,
-        what: String,
-        mut take: impl FnMut(Local) + Send + 'static,
+        addr: Bind,
+        description: String,
+        mut on_accept: impl FnMut(LocalStream) + Send + 'static,
     ) -> Self {
-        match at {
-            Bind::Tcp(at) => {
-                Self::start(connections, at, what, move |stream, _| take(Local::Tcp(stream)))
-            }
+        match addr {
+            Bind::Tcp(addr) => Self::start(connections, addr, description, move |stream, _| {
+                on_accept(LocalStream::Tcp(stream))
+            }),
             Bind::Unix { path, mode } => Self::spawn(connections, async move {
-                let file = bind(&path, &what, || SocketFile::bind(&path, &mode, BACKLOG)).await;
+                let file =
+                    bind(&path, &description, || SocketFile::bind(&path, &mode, BACKLOG)).await;
                 loop {
                     match file.listener.accept().await {
-                        Ok((stream, _)) => take(Local::Unix(stream)),
-                        Err(error) => pause_after(&error, &path, &what).await,
+                        Ok((stream, _)) => on_accept(LocalStream::Unix(stream)),
+                        Err(error) => pause_after(&error, &path, &description).await,
                     }
                 }
             }),
@@ -83,28 +84,32 @@ impl Listener {
     }
 }
 
-async fn listen(at: &Listen, what: &str, mut take: impl FnMut(TcpStream, SocketAddr)) {
-    let listener = bind(at, what, || bind_tcp(at)).await;
+async fn listen(
+    addr: &Listen,
+    description: &str,
+    mut on_accept: impl FnMut(TcpStream, SocketAddr),
+) {
+    let listener = bind(addr, description, || bind_tcp(addr)).await;
     loop {
         match listener.accept().await {
             Ok((stream, from)) => {
-                prepare(&stream);
-                take(stream, from);
+                configure_tcp(&stream);
+                on_accept(stream, from);
             }
-            Err(error) => pause_after(&error, at, what).await,
+            Err(error) => pause_after(&error, addr, description).await,
         }
     }
 }
 
-async fn pause_after(error: &io::Error, at: &impl Display, what: &str) {
-    if !is_of_one_connection(error) {
-        tracing::warn!("cannot accept connections for {what} on {at}: {error}");
-        sleep(PAUSE).await;
+async fn pause_after(error: &io::Error, addr: &impl Display, description: &str) {
+    if !is_connection_error(error) {
+        tracing::warn!("cannot accept connections for {description} on {addr}: {error}");
+        sleep(RETRY_DELAY).await;
     }
 }
 
 /// Binds the first usable address that the host resolves to.
-async fn bind_tcp(at: &Listen) -> io::Result<TcpListener> {
+async fn bind_tcp(addr: &Listen) -> io::Result<TcpListener> {
     let listen = |address: SocketAddr| {
         let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
         socket.set_reuseaddr(true)?;
@@ -112,39 +117,41 @@ async fn bind_tcp(at: &Listen) -> io::Result<TcpListener> {
         socket.listen(BACKLOG)
     };
     let mut result = Err(io::Error::other("the host has no address"));
-    for address in lookup_host((&*at.address, at.port)).await? {
+    for address in lookup_host((&*addr.address, addr.port)).await? {
         result = result.or_else(|_| listen(address));
     }
     result
 }
 
 /// Repeats `attempt` until it yields a listener.
-async fn bind<L, F>(at: &impl Display, what: &str, attempt: impl Fn() -> F) -> L
+async fn bind<L, F>(addr: &impl Display, description: &str, attempt: impl Fn() -> F) -> L
 where
     F: Future<Output = io::Result<L>>,
     L: Send,
 {
-    let mut said = None;
+    let mut last_error = None;
     loop {
         match attempt().await {
             Ok(listener) => {
-                tracing::info!("listening for {what} on {at}");
+                tracing::info!("listening for {description} on {addr}");
                 return listener;
             }
             Err(error) => {
                 let text = error.to_string();
-                if said.as_ref() != Some(&text) {
-                    tracing::warn!("failed to listen for {what} on {at}: {text}; trying again");
-                    said = Some(text);
+                if last_error.as_ref() != Some(&text) {
+                    tracing::warn!(
+                        "failed to listen for {description} on {addr}: {text}; trying again"
+                    );
+                    last_error = Some(text);
                 }
-                sleep(PAUSE).await;
+                sleep(RETRY_DELAY).await;
             }
         }
     }
 }
 
 /// Returns `true` if an accept error affects only that connection, not the listener.
-fn is_of_one_connection(error: &io::Error) -> bool {
+fn is_connection_error(error: &io::Error) -> bool {
     use io::ErrorKind::{ConnectionAborted, ConnectionRefused, ConnectionReset};
     matches!(error.kind(), ConnectionAborted | ConnectionRefused | ConnectionReset)
 }

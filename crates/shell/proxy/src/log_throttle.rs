@@ -8,39 +8,39 @@ use std::{
 
 use parking_lot::Mutex;
 
-const PAUSE: Duration = Duration::from_secs(1);
+const MIN_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A rate limiter for one category of warning.
 #[derive(Debug, Default)]
-pub(crate) struct Remark {
+pub(crate) struct ThrottledLog {
     state: Mutex<State>,
 }
 
 #[derive(Debug, Default)]
 struct State {
     last: Option<Instant>,
-    unsaid: u64,
+    suppressed: u64,
 }
 
-impl Remark {
+impl ThrottledLog {
     /// Logs a warning unless one was logged within the last second.
-    pub(crate) fn say(&self, text: fmt::Arguments<'_>) {
-        match self.due() {
+    pub(crate) fn warn(&self, text: fmt::Arguments<'_>) {
+        match self.try_acquire() {
             Some(0) => tracing::warn!("{text}"),
-            Some(more) => tracing::warn!("{text} ({more} similar messages suppressed)"),
+            Some(suppressed) => tracing::warn!("{text} ({suppressed} similar messages suppressed)"),
             None => {}
         }
     }
 
     /// Returns the number of suppressed warnings if another may be logged now.
-    fn due(&self) -> Option<u64> {
+    fn try_acquire(&self) -> Option<u64> {
         let mut state = self.state.lock();
-        if state.last.is_some_and(|last| last.elapsed() < PAUSE) {
-            state.unsaid += 1;
+        if state.last.is_some_and(|last| last.elapsed() < MIN_INTERVAL) {
+            state.suppressed += 1;
             return None;
         }
         state.last = Some(Instant::now());
-        Some(std::mem::take(&mut state.unsaid))
+        Some(std::mem::take(&mut state.suppressed))
     }
 }
 
@@ -50,10 +50,10 @@ mod tests {
 
     #[test]
     fn suppresses_and_counts_bursts() {
-        let remark = Remark::default();
-        assert_eq!(remark.due(), Some(0));
-        assert!((0..100).all(|_| remark.due().is_none()));
-        remark.state.lock().last = None;
-        assert_eq!(remark.due(), Some(100));
+        let log = ThrottledLog::default();
+        assert_eq!(log.try_acquire(), Some(0));
+        assert!((0..100).all(|_| log.try_acquire().is_none()));
+        log.state.lock().last = None;
+        assert_eq!(log.try_acquire(), Some(100));
     }
 }

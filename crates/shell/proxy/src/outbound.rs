@@ -9,14 +9,14 @@ use mesh::{Bind, Upstream};
 use rustls::ClientConfig;
 use tokio::sync::watch;
 
-use self::{dial::Dialer, tls_cache::Keyring};
+use self::{dial::Dialer, tls_cache::TlsConfigCache};
 use crate::{
-    connection::{Connections, End},
-    counters::count,
+    connection::{CloseReason, Connections},
+    counters::increment,
     listener::Listener,
-    relay::{Broken, Tally},
+    relay::{ByteCounters, RelayError},
     settings::Settings,
-    socket::{Abort, Local},
+    socket::{Abort, LocalStream},
 };
 
 /// The current targets of one upstream.
@@ -32,41 +32,46 @@ struct Route {
 pub(crate) struct Upstreams {
     connections: Connections,
     dialer: Arc<Dialer>,
-    keyring: Keyring,
+    tls_configs: TlsConfigCache,
     listeners: BTreeMap<Bind, (watch::Sender<Arc<Route>>, Listener)>,
 }
 
 impl Upstreams {
     pub(crate) fn new(connections: Connections) -> Self {
         let dialer = Arc::new(Dialer::new(connections.clone()));
-        Self { connections, dialer, keyring: Keyring::default(), listeners: BTreeMap::new() }
+        Self {
+            connections,
+            dialer,
+            tls_configs: TlsConfigCache::default(),
+            listeners: BTreeMap::new(),
+        }
     }
 
     /// Reconciles listeners and routes with `settings`. Established connections are unaffected.
     pub(crate) async fn apply(&mut self, settings: &Settings) {
-        let mut wanted = BTreeMap::new();
+        let mut desired = BTreeMap::new();
         for upstream in &settings.plan.upstreams {
-            let at = &upstream.wanted.listen;
-            if wanted.insert(at.clone(), upstream).is_some() {
-                tracing::warn!("multiple upstreams listen on {at}; using the last one");
+            let addr = &upstream.spec.listen;
+            if desired.insert(addr.clone(), upstream).is_some() {
+                tracing::warn!("multiple upstreams listen on {addr}; using the last one");
             }
         }
-        let gone: Vec<Bind> =
-            self.listeners.keys().filter(|at| !wanted.contains_key(at)).cloned().collect();
-        for at in gone {
-            if let Some((_, listener)) = self.listeners.remove(&at) {
+        let removed: Vec<Bind> =
+            self.listeners.keys().filter(|addr| !desired.contains_key(addr)).cloned().collect();
+        for addr in removed {
+            if let Some((_, listener)) = self.listeners.remove(&addr) {
                 listener.close().await;
             }
         }
-        self.keyring.change(settings);
-        for (at, upstream) in wanted {
+        self.tls_configs.update(settings);
+        for (addr, upstream) in desired {
             let route = self.route(upstream);
-            match self.listeners.get(&at) {
+            match self.listeners.get(&addr) {
                 Some((sender, _)) => drop(sender.send_replace(route)),
-                None => self.listen(at, route),
+                None => self.listen(addr, route),
             }
         }
-        self.keyring.forget_unused();
+        self.tls_configs.evict_unused();
     }
 
     /// Stops accepting connections. Established ones stay open.
@@ -79,42 +84,44 @@ impl Upstreams {
     fn route(&mut self, upstream: &Upstream) -> Arc<Route> {
         let mut route = Route { upstream: upstream.clone(), tls: Vec::new() };
         route.upstream.callees.retain(|callee| {
-            let tls = self.keyring.config(&upstream.wanted.peer, &callee.ids);
+            let tls = self.tls_configs.config(&upstream.spec.peer, &callee.ids);
             route.tls.extend(tls.clone());
             tls.is_some()
         });
         Arc::new(route)
     }
 
-    fn listen(&mut self, at: Bind, route: Arc<Route>) {
-        let what = format!("calls from here to {}", route.upstream.wanted);
+    fn listen(&mut self, addr: Bind, route: Arc<Route>) {
+        let description = format!("calls from here to {}", route.upstream.spec);
         let (sender, route) = watch::channel(route);
         let dialer = Arc::clone(&self.dialer);
         let tasks = self.connections.tasks.clone();
-        let take = move |stream| {
+        let on_accept = move |stream| {
             let (dialer, route) = (Arc::clone(&dialer), Arc::clone(&route.borrow()));
-            tasks.spawn(async move { call(&dialer, stream, &route).await });
+            tasks.spawn(async move { serve_outbound(&dialer, stream, &route).await });
         };
-        let listener = Listener::start_local(&self.connections, at.clone(), what, take);
-        self.listeners.insert(at, (sender, listener));
+        let listener =
+            Listener::start_local(&self.connections, addr.clone(), description, on_accept);
+        self.listeners.insert(addr, (sender, listener));
     }
 }
 
-async fn call(dialer: &Dialer, caller: Local, route: &Route) {
+async fn serve_outbound(dialer: &Dialer, local: LocalStream, route: &Route) {
     let connections = &dialer.connections;
     let counters = &connections.counters;
     let Some(tls) = dialer.dial(route).await else {
-        count(&counters.failed_calls);
+        increment(&counters.failed_calls);
         // Reset, so that the application does not mistake this for an empty response.
-        return caller.abort();
+        return local.abort();
     };
-    count(&counters.outbound_connections);
-    let tally = Tally {
+    increment(&counters.outbound_connections);
+    let byte_counters = ByteCounters {
         encrypted: &counters.outbound_bytes_sent,
         decrypted: &counters.outbound_bytes_received,
     };
-    let end = connections.carry(caller, tls, tally, std::future::pending()).await;
-    if let End::Broken(Broken { error, was_answered: false }) = end {
-        dialer.unanswered(route, &error);
+    let close_reason =
+        connections.proxy_connection(local, tls, byte_counters, std::future::pending()).await;
+    if let CloseReason::Broken(RelayError { error, received_data: false }) = close_reason {
+        dialer.log_early_close(route, &error);
     }
 }

@@ -12,22 +12,22 @@ use tokio::{
     net::TcpStream,
 };
 
-use crate::{buffer::Buffer, records::Records, socket::Transmit};
+use crate::{buffer::Buffer, records::RecordTracker, socket::Transmit};
 
 /// A TCP stream with buffered reads and unbuffered writes. EOF inside a TLS record is an error.
 #[derive(Debug)]
 pub(crate) struct ReadAhead {
     stream: TcpStream,
-    records: Records,
+    records: RecordTracker,
     /// Buffered data; `bytes[at..end]` is unconsumed.
     bytes: Option<Buffer>,
-    at: usize,
+    pos: usize,
     end: usize,
 }
 
 impl ReadAhead {
     pub(crate) fn new(stream: TcpStream) -> Self {
-        Self { stream, records: Records::default(), bytes: None, at: 0, end: 0 }
+        Self { stream, records: RecordTracker::default(), bytes: None, pos: 0, end: 0 }
     }
 
     pub(crate) const fn get_ref(&self) -> &TcpStream {
@@ -39,7 +39,7 @@ impl AsyncRead for ReadAhead {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-        wanted: &mut ReadBuf<'_>,
+        buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let this = &mut *self;
         let mut bytes = match this.bytes.take() {
@@ -53,14 +53,14 @@ impl AsyncRead for ReadAhead {
                     return Poll::Ready(Err(io::Error::new(io::ErrorKind::InvalidData, text)));
                 }
                 this.records.advance(read.filled());
-                (this.at, this.end) = (0, read.filled().len());
+                (this.pos, this.end) = (0, read.filled().len());
                 bytes
             }
         };
-        let length = wanted.remaining().min(this.end - this.at);
-        wanted.put_slice(&bytes.as_mut()[this.at..this.at + length]);
-        this.at += length;
-        if this.at < this.end {
+        let length = buf.remaining().min(this.end - this.pos);
+        buf.put_slice(&bytes.as_mut()[this.pos..this.pos + length]);
+        this.pos += length;
+        if this.pos < this.end {
             this.bytes = Some(bytes);
         }
         Poll::Ready(Ok(()))

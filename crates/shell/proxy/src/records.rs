@@ -1,11 +1,11 @@
 //! Tracks TLS record framing, to distinguish EOF at a record boundary from truncation.
 
 /// Length of a record's header, in bytes: type, version, and the length of the payload.
-const HEADER: u8 = 5;
+const HEADER_LEN: u8 = 5;
 
 /// The position in a stream of TLS records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Records {
+pub(crate) struct RecordTracker {
     /// Number of bytes seen of the current header.
     header: u8,
     /// The last two header bytes seen, which end up as the payload length.
@@ -14,7 +14,7 @@ pub(crate) struct Records {
     payload: usize,
 }
 
-impl Records {
+impl RecordTracker {
     /// Advances past these bytes.
     pub(crate) fn advance(&mut self, mut bytes: &[u8]) {
         loop {
@@ -24,7 +24,7 @@ impl Records {
             bytes = rest;
             self.length = (self.length << 8) | u16::from(*byte);
             self.header += 1;
-            if self.header == HEADER {
+            if self.header == HEADER_LEN {
                 *self = Self { payload: self.length.into(), ..Self::default() };
             }
         }
@@ -45,7 +45,7 @@ mod tests {
         #[test]
         fn finds_boundaries_for_any_chunking(
             lengths in vec(0..700_u16, 0..6),
-            piece in 1..900_usize,
+            chunk_size in 1..900_usize,
         ) {
             let (mut bytes, mut boundaries) = (Vec::new(), vec![0]);
             for length in lengths {
@@ -53,8 +53,8 @@ mod tests {
                 bytes.resize(bytes.len() + usize::from(length), 0xff);
                 boundaries.push(bytes.len());
             }
-            let (mut records, mut seen) = (Records::default(), 0);
-            for chunk in bytes.chunks(piece) {
+            let (mut records, mut seen) = (RecordTracker::default(), 0);
+            for chunk in bytes.chunks(chunk_size) {
                 records.advance(chunk);
                 seen += chunk.len();
                 prop_assert_eq!(records.is_at_boundary(), boundaries.contains(&seen));
@@ -63,7 +63,7 @@ mod tests {
 
         #[test]
         fn position_is_independent_of_chunking(bytes in vec(any::<u8>(), 0..64)) {
-            let (mut whole, mut single) = (Records::default(), Records::default());
+            let (mut whole, mut single) = (RecordTracker::default(), RecordTracker::default());
             whole.advance(&bytes);
             bytes.chunks(1).for_each(|byte| single.advance(byte));
             prop_assert_eq!(whole, single);

@@ -18,7 +18,7 @@ use crate::{buffer::Buffer, counters::add, socket::Transmit};
 
 /// Byte counters for both directions.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Tally<'c> {
+pub(crate) struct ByteCounters<'c> {
     /// From the application to the TLS connection.
     pub(crate) encrypted: &'c AtomicU64,
     /// From the TLS connection to the application.
@@ -27,18 +27,18 @@ pub(crate) struct Tally<'c> {
 
 /// An abnormal end of a relayed connection.
 #[derive(Debug)]
-pub(crate) struct Broken {
+pub(crate) struct RelayError {
     pub(crate) error: io::Error,
     /// `true` if any data was received over the TLS connection.
-    pub(crate) was_answered: bool,
+    pub(crate) received_data: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Flow {
     #[default]
-    Moving,
+    Copying,
     /// The sender reached EOF; the receiver is being shut down.
-    Ending,
+    ShuttingDown,
     /// The sender failed; its earlier data is being flushed before the receiver is reset.
     Flushing,
     Ended,
@@ -55,13 +55,13 @@ enum Fault {
 #[derive(Debug, Default)]
 struct Direction {
     flow: Flow,
-    has_moved: bool,
+    has_read: bool,
     /// Set when a write to the sender has failed. That consumes the socket's error, so its EOF
     /// would otherwise look like a clean close.
     sender_failed: bool,
     /// Buffered data; `bytes[at..end]` is not yet written.
     bytes: Option<Buffer>,
-    at: usize,
+    pos: usize,
     end: usize,
 }
 
@@ -74,18 +74,18 @@ struct Direction {
 pub(crate) async fn relay<P, T>(
     plain: &mut P,
     tls: &mut T,
-    tally: Tally<'_>,
+    byte_counters: ByteCounters<'_>,
     linger: Duration,
-) -> Result<(), Broken>
+) -> Result<(), RelayError>
 where
     P: AsyncRead + AsyncWrite + Transmit + Unpin,
     T: AsyncRead + AsyncWrite + Transmit + Unpin,
 {
-    let (mut there, mut back) = (Direction::default(), Direction::default());
-    let failure = poll_fn(|cx| match there.poll(cx, plain, tls, tally.encrypted) {
+    let (mut to_tls, mut to_plain) = (Direction::default(), Direction::default());
+    let failure = poll_fn(|cx| match to_tls.poll(cx, plain, tls, byte_counters.encrypted) {
         Poll::Ready(Err(Fault::Sender(error))) => Poll::Ready(Some((error, true))),
         Poll::Ready(Err(Fault::Receiver(error))) => Poll::Ready(Some((error, false))),
-        first => match ready!(back.poll(cx, tls, plain, tally.decrypted)) {
+        first => match ready!(to_plain.poll(cx, tls, plain, byte_counters.decrypted)) {
             Err(Fault::Sender(error)) => Poll::Ready(Some((error, false))),
             Err(Fault::Receiver(error)) => Poll::Ready(Some((error, true))),
             Ok(()) => first.map(|_| None),
@@ -94,12 +94,12 @@ where
     let Some((error, plain_failed)) = failure.await else { return Ok(()) };
     let rest = async {
         match plain_failed {
-            true => there.deliver_rest(plain, tls, tally.encrypted).await,
-            false => back.deliver_rest(tls, plain, tally.decrypted).await,
+            true => to_tls.deliver_rest(plain, tls, byte_counters.encrypted).await,
+            false => to_plain.deliver_rest(tls, plain, byte_counters.decrypted).await,
         }
     };
     let _ = timeout(linger, rest).await;
-    Err(Broken { error, was_answered: back.has_moved })
+    Err(RelayError { error, received_data: to_plain.has_read })
 }
 
 impl Direction {
@@ -145,10 +145,10 @@ impl Direction {
         let (mut from, mut to) = (Pin::new(from), Pin::new(to));
         loop {
             match self.flow {
-                Flow::Moving => {
+                Flow::Copying => {
                     let bytes = self.bytes.get_or_insert_with(Buffer::take);
-                    if self.at < self.end {
-                        let rest = &bytes[self.at..self.end];
+                    if self.pos < self.end {
+                        let rest = &bytes[self.pos..self.end];
                         let written =
                             ready!(to.as_mut().poll_write(cx, rest)).map_err(Fault::Receiver)?;
                         if written == 0 {
@@ -156,7 +156,7 @@ impl Direction {
                             return Poll::Ready(Err(Fault::Receiver(error)));
                         }
                         add(counter, written);
-                        self.at += written;
+                        self.pos += written;
                         continue;
                     }
                     // A TLS read fills the buffer with all available records. One write for four
@@ -176,15 +176,16 @@ impl Direction {
                         }
                         Poll::Ready(_) => {}
                     }
-                    (self.at, self.end) = (0, read.filled().len());
+                    (self.pos, self.end) = (0, read.filled().len());
                     if self.end == 0 {
                         self.bytes = None;
-                        self.flow = if self.sender_failed { Flow::Flushing } else { Flow::Ending };
+                        self.flow =
+                            if self.sender_failed { Flow::Flushing } else { Flow::ShuttingDown };
                     } else {
-                        self.has_moved = true;
+                        self.has_read = true;
                     }
                 }
-                Flow::Ending => {
+                Flow::ShuttingDown => {
                     ready!(to.as_mut().poll_shutdown(cx)).map_err(Fault::Receiver)?;
                     self.flow = Flow::Ended;
                 }

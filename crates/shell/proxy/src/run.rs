@@ -6,7 +6,7 @@ use tokio::{sync::watch, time::timeout};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
-    authorizer::Authority, connection::Connections, counters::Counters, inbound::Callers,
+    authorizer::Authority, connection::Connections, counters::Counters, inbound::InboundProxy,
     limits::Limits, outbound::Upstreams, settings::Settings, suspension::Suspension,
 };
 
@@ -50,27 +50,27 @@ impl<A: Authority> Proxy<A> {
     /// [`Limits::drain`] to finish. All sockets are closed on return.
     pub async fn run(self, stop: CancellationToken) {
         let Self { mut settings, authority, limits, counters, mut suspension } = self;
-        let (tasks, end) = (TaskTracker::new(), CancellationToken::new());
+        let (tasks, force_close) = (TaskTracker::new(), CancellationToken::new());
         // Also terminates connections if this future is dropped.
-        let _end = end.clone().drop_guard();
+        let _force_close_guard = force_close.clone().drop_guard();
         let connections = Connections {
             counters,
             limits,
             tasks: tasks.clone(),
-            end: end.clone(),
+            force_close: force_close.clone(),
             suspension: suspension.clone(),
         };
-        let mut callers = Callers::new(authority, connections.clone());
+        let mut inbound = InboundProxy::new(authority, connections.clone());
         let mut upstreams = Upstreams::new(connections);
         loop {
             let is_suspended = suspension.is_active();
-            let now = settings.borrow_and_update().clone();
+            let current = settings.borrow_and_update().clone();
             if is_suspended {
-                callers.close().await;
+                inbound.close().await;
                 upstreams.close().await;
             } else {
-                callers.apply(&now).await;
-                upstreams.apply(&now).await;
+                inbound.apply(&current).await;
+                upstreams.apply(&current).await;
             }
             tokio::select! {
                 () = stop.cancelled() => break,
@@ -80,11 +80,11 @@ impl<A: Authority> Proxy<A> {
                 Ok(()) = settings.changed() => {}
             }
         }
-        callers.close().await;
+        inbound.close().await;
         upstreams.close().await;
         tasks.close();
         if timeout(limits.drain, tasks.wait()).await.is_err() {
-            end.cancel();
+            force_close.cancel();
             tasks.wait().await;
         }
     }

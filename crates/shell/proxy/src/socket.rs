@@ -41,17 +41,17 @@ pub(crate) trait Transmit {
 
 /// A connection to the local application.
 #[derive(Debug)]
-pub(crate) enum Local {
+pub(crate) enum LocalStream {
     Tcp(TcpStream),
     Unix(UnixStream),
 }
 
-impl Local {
+impl LocalStream {
     pub(crate) async fn connect(application: &Application) -> io::Result<Self> {
         match application {
-            Application::Tcp(at) => {
-                let stream = TcpStream::connect((&*at.address, at.port)).await?;
-                prepare(&stream);
+            Application::Tcp(addr) => {
+                let stream = TcpStream::connect((&*addr.address, addr.port)).await?;
+                configure_tcp(&stream);
                 Ok(Self::Tcp(stream))
             }
             Application::Unix(path) => UnixStream::connect(&**path).await.map(Self::Unix),
@@ -61,7 +61,7 @@ impl Local {
 
 /// Enables `TCP_NODELAY` and keepalive. Errors are ignored: they occur on a connection that has
 /// just closed, which the next read reports.
-pub(crate) fn prepare(stream: &TcpStream) {
+pub(crate) fn configure_tcp(stream: &TcpStream) {
     let _ = stream.set_nodelay(true);
     let _ = SockRef::from(stream).set_tcp_keepalive(&KEEPALIVE);
 }
@@ -100,7 +100,7 @@ impl Transmit for TcpStream {
     }
 }
 
-impl Transmit for Local {
+impl Transmit for LocalStream {
     fn poll_transmitted(&self, cx: &mut Context<'_>) -> Poll<()> {
         match self {
             Self::Tcp(stream) => stream.poll_transmitted(cx),
@@ -120,7 +120,7 @@ impl Abort for TcpStream {
     }
 }
 
-impl Abort for Local {
+impl Abort for LocalStream {
     fn abort(&self) {
         if let Self::Tcp(stream) = self {
             stream.abort();
@@ -149,7 +149,7 @@ macro_rules! either {
     };
 }
 
-impl AsyncRead for Local {
+impl AsyncRead for LocalStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -159,7 +159,7 @@ impl AsyncRead for Local {
     }
 }
 
-impl AsyncWrite for Local {
+impl AsyncWrite for LocalStream {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -186,7 +186,7 @@ mod tests {
     async fn enables_keepalive_without_user_timeout() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let stream = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
-        prepare(&stream);
+        configure_tcp(&stream);
         let socket = SockRef::from(&stream);
         assert_eq!(socket.tcp_user_timeout().unwrap(), None);
         assert!(socket.keepalive().unwrap());

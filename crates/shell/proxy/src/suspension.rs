@@ -19,8 +19,8 @@ impl Suspension {
 
     /// Waits until [`Self::is_active`] equals `active`.
     pub(crate) async fn becomes(&mut self, active: bool) {
-        let is_final = self.0.wait_for(|now| *now == active).await.is_err();
-        if is_final {
+        let is_closed = self.0.wait_for(|current| *current == active).await.is_err();
+        if is_closed {
             pending::<()>().await;
         }
     }

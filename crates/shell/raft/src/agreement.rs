@@ -13,10 +13,10 @@ use crate::{
     rt::{self, channel::watch},
 };
 
-const AGAIN_AFTER: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Raises the cluster's apply version to the one this server supports, once it is the leader.
-pub(crate) async fn raise(
+pub(crate) async fn raise_apply_version(
     proposer: Proposer,
     machine: Machine,
     mut leadership: watch::Receiver<Leadership>,
@@ -27,18 +27,18 @@ pub(crate) async fn raise(
         if machine.publisher().version().store.apply_version() >= known {
             return;
         }
-        let raise = Command::RaiseApplyVersion { version: known };
-        match proposer.propose(rt::request_id(), raise).await {
+        let raise_apply_version = Command::RaiseApplyVersion { version: known };
+        match proposer.propose(rt::request_id(), raise_apply_version).await {
             Ok(_) => return,
             Err(error) => {
                 tracing::warn!(%error, known, "failed to raise the command version; retrying");
             }
         }
         // Wait out a disk failure: the disk may recover without a leader change.
-        failure.settled().await;
+        failure.wait_while_degraded().await;
         if failure.get().is_some() {
             return;
         }
-        rt::sleep(AGAIN_AFTER).await;
+        rt::sleep(RETRY_INTERVAL).await;
     }
 }

@@ -40,7 +40,7 @@ impl Clock {
             let clock = Self {
                 set_at: rt::now(),
                 wall: Duration::from_millis(wall),
-                asleep: rt::asleep(),
+                asleep: rt::suspended_time(),
                 boot_time: boot_time(wall, before),
                 offset: AtomicI64::new(0),
             };
@@ -51,44 +51,46 @@ impl Clock {
 
     /// Returns steady time, in milliseconds since the Unix epoch.
     pub fn millis(&self) -> u64 {
-        let now = self.wall + rt::now().duration_since(self.set_at) + self.slept();
+        let now = self.wall + rt::now().duration_since(self.set_at) + self.suspended_time();
         u64::try_from(now.as_millis()).unwrap_or(u64::MAX)
     }
 
     /// Returns the instant at which [`Self::millis`] reaches `at`.
-    pub fn instant_of(&self, at: u64) -> Instant {
+    pub fn to_instant(&self, at: u64) -> Instant {
         let since_set = Duration::from_millis(at).saturating_sub(self.wall);
-        self.set_at + since_set.saturating_sub(self.slept())
+        self.set_at + since_set.saturating_sub(self.suspended_time())
     }
 
     /// Returns the current wall time.
     pub fn wall(&self) -> Timestamp {
-        Timestamp::from_millis(self.millis().saturating_add_signed(self.behind()))
+        Timestamp::from_millis(self.millis().saturating_add_signed(self.wall_offset()))
     }
 
     /// Returns wall time minus steady time, in milliseconds. It changes only when the wall clock is
     /// stepped, so converted times keep their order.
-    pub fn behind(&self) -> i64 {
-        let known = self.offset.load(Ordering::Relaxed);
+    pub fn wall_offset(&self) -> i64 {
+        let cached_offset = self.offset.load(Ordering::Relaxed);
         let (before, wall, after) = (rt::uptime(), rt::unix_millis(), rt::uptime());
         // The wall clock was read at some moment between the two uptimes.
-        let [least, most] =
+        let [min_offset, max_offset] =
             [after, before].map(|uptime| boot_time(wall, uptime).saturating_sub(self.boot_time));
-        if (least.saturating_sub(TOLERANCE)..=most.saturating_add(TOLERANCE)).contains(&known) {
-            return known;
+        if (min_offset.saturating_sub(TOLERANCE)..=max_offset.saturating_add(TOLERANCE))
+            .contains(&cached_offset)
+        {
+            return cached_offset;
         }
-        let step = most.saturating_sub(self.offset.swap(most, Ordering::Relaxed));
+        let step = max_offset.saturating_sub(self.offset.swap(max_offset, Ordering::Relaxed));
         if step.unsigned_abs() >= LOGGED_STEP {
             tracing::warn!(
                 seconds = step.saturating_add(500 * step.signum()) / 1_000,
                 "the system clock was stepped; token expiration and timestamps follow it, TTLs and lock delays do not"
             );
         }
-        most
+        max_offset
     }
 
     /// Waits until wall time reaches `at`, even if the clock is stepped in the meantime.
-    pub async fn reaches(&self, at: Timestamp) {
+    pub async fn sleep_until(&self, at: Timestamp) {
         while let Ok(left @ 1..) = u64::try_from(at.0.saturating_sub(self.wall().0)) {
             rt::sleep(Duration::from_nanos(left).min(POLL_INTERVAL)).await;
         }
@@ -96,8 +98,8 @@ impl Clock {
 
     /// Returns the time spent in system suspend since creation. The runtime's instants do not
     /// advance during suspend.
-    fn slept(&self) -> Duration {
-        rt::asleep().saturating_sub(self.asleep)
+    fn suspended_time(&self) -> Duration {
+        rt::suspended_time().saturating_sub(self.asleep)
     }
 }
 

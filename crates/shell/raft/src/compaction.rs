@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::{log::LogStore, machine::Machine, rt, types::TypeConfig};
 
 /// Time to wait for a requested snapshot before requesting it again.
-const SNAPSHOT_WITHIN: Duration = Duration::from_secs(60);
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Runs until Raft stops. A snapshot that fails to be written is retried after `retry_after`.
 pub(crate) async fn run(
@@ -26,7 +26,7 @@ pub(crate) async fn run(
         }
         // Let the log grow to the snapshot's size, so that small changes do not rewrite a large
         // store.
-        log.grown_by(snapshot_after.max(machine.snapshot_bytes())).await;
+        log.wait_for_growth(snapshot_after.max(machine.snapshot_bytes())).await;
         let before = machine.built_snapshots();
         while machine.built_snapshots() == before {
             finished.mark_unchanged();
@@ -35,7 +35,7 @@ pub(crate) async fn run(
             }
             // Raft drops a request that arrives while another snapshot is finishing, so retry on
             // timeout.
-            match rt::timeout_at(rt::now() + SNAPSHOT_WITHIN, finished.changed()).await {
+            match rt::timeout_at(rt::now() + SNAPSHOT_TIMEOUT, finished.changed()).await {
                 Ok(Ok(())) if machine.built_snapshots() == before => rt::sleep(retry_after).await,
                 Ok(Ok(())) | Err(_) => {}
                 Ok(Err(_)) => return,

@@ -97,7 +97,7 @@ impl Consensus {
         let leads = tokio::select! {
             biased;
             leads = rt::timeout_at(deadline, leadership.wait_for(|now| now.is_leader)) => leads.map(|led| led.is_ok()),
-            reason = self.inner.failure.refuses() => return Err(NotReady::Failed { reason }),
+            reason = self.inner.failure.wait_for_rejection() => return Err(NotReady::Failed { reason }),
         };
         if leads == Ok(true) {
             return Ok(());
@@ -120,7 +120,7 @@ impl Consensus {
     }
 
     /// Returns `true` if [`Self::leader_address`] would return an address.
-    pub fn knows_leader(&self) -> bool {
+    pub fn has_leader(&self) -> bool {
         let metrics = self.inner.raft.server_metrics();
         let metrics = metrics.borrow_watched();
         metrics.current_leader.is_some_and(|leader| match leader == metrics.id {
@@ -185,8 +185,8 @@ impl Consensus {
         let _ = self.inner.raft.shutdown().await;
         self.inner.tasks.iter().for_each(AbortHandle::abort);
         self.inner.machine.close().await;
-        if self.inner.failure.refusal().is_none() {
-            self.inner.machine.keep().await;
+        if self.inner.failure.rejection_reason().is_none() {
+            self.inner.machine.write_final_snapshot().await;
         }
         self.inner.log.close().await;
     }

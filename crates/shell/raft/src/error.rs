@@ -12,9 +12,7 @@ pub enum OpenError {
         "data directory \"{}\" is in use by another agent (it holds the lock on raft/raft.db); stop that agent or give this one another data directory",
         .directory.display()
     )]
-    InUse {
-        directory: PathBuf,
-    },
+    InUse { directory: PathBuf },
     /// A file is corrupt, has an unknown format, or is inconsistent with the others.
     #[error("\"{}\" cannot be used: {reason}", .path.display())]
     Damaged {
@@ -53,9 +51,7 @@ pub enum ProposeError {
     Encode(#[from] StoredBytesError),
     /// Another server is the leader. Nothing was written.
     #[error("this server does not lead the cluster; the leader is {leader}")]
-    NotLeader {
-        leader: String,
-    },
+    NotLeader { leader: String },
     /// There is no leader: quorum is lost or the cluster is not bootstrapped. An in-flight write
     /// may still be applied.
     #[error("No cluster leader")]
@@ -63,19 +59,13 @@ pub enum ProposeError {
     /// The disk is full or failing, or a fatal error occurred. Nothing was written; reads still
     /// work.
     #[error("writes are refused: {reason}")]
-    Failed {
-        reason: Arc<str>,
-    },
+    Failed { reason: Arc<str> },
     /// The disk failed while the write was in flight. It may later be applied, atomically, or not
     /// at all.
     #[error("the write may or may not have been applied: {reason}")]
-    Unconfirmed {
-        reason: Arc<str>,
-    },
+    Unconfirmed { reason: Arc<str> },
     /// Too many bytes of writes are pending. Nothing was written.
-    #[error(
-        "too many pending writes (limit is {limit} bytes); try again later"
-    )]
+    #[error("too many pending writes (limit is {limit} bytes); try again later")]
     Busy {
         /// Maximum size of pending writes, in bytes.
         limit: u32,
@@ -102,14 +92,10 @@ pub enum NotReady {
     #[error("No cluster leader")]
     NoLeader,
     #[error("this server does not lead the cluster; the leader is {leader}")]
-    NotLeader {
-        leader: String,
-    },
+    NotLeader { leader: String },
     /// The log or the store failed.
     #[error("{reason}")]
-    Failed {
-        reason: Arc<str>,
-    },
+    Failed { reason: Arc<str> },
     #[error("this server is shutting down")]
     Stopped,
 }

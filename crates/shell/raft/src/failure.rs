@@ -9,24 +9,20 @@ use crate::rt::channel::watch;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Health {
     #[default]
-    Well,
+    Healthy,
     /// Disk writes are failing and being retried. New writes are rejected meanwhile; reads still
     /// work.
-    Hindered {
-        reason: Arc<str>,
-    },
+    Degraded { reason: Arc<str> },
     /// Writes are rejected until the agent restarts; reads still work.
-    Failed {
-        reason: Arc<str>,
-    },
+    Failed { reason: Arc<str> },
 }
 
 impl Health {
     /// Returns the reason why writes are rejected, if they are.
-    pub fn refusal(&self) -> Option<&Arc<str>> {
+    pub fn rejection_reason(&self) -> Option<&Arc<str>> {
         match self {
-            Self::Well => None,
-            Self::Hindered { reason } | Self::Failed { reason } => Some(reason),
+            Self::Healthy => None,
+            Self::Degraded { reason } | Self::Failed { reason } => Some(reason),
         }
     }
 }
@@ -37,7 +33,7 @@ pub(crate) struct Failure(Arc<watch::Sender<Health>>);
 
 impl Default for Failure {
     fn default() -> Self {
-        Self(Arc::new(watch::channel(Health::Well).0))
+        Self(Arc::new(watch::channel(Health::Healthy).0))
     }
 }
 
@@ -55,36 +51,36 @@ impl Failure {
     }
 
     /// Records `error` as a permanent failure and returns it.
-    pub(crate) fn keep(&self, error: io::Error) -> io::Error {
+    pub(crate) fn record_fatal(&self, error: io::Error) -> io::Error {
         self.set(&error.to_string());
         error
     }
 
     /// Records a temporary disk failure.
-    pub(crate) fn hinder(&self, reason: &str) {
+    pub(crate) fn set_degraded(&self, reason: &str) {
         self.0.send_if_modified(|health| {
             let is_new = match health {
-                Health::Well => true,
-                Health::Hindered { reason: known } => **known != *reason,
+                Health::Healthy => true,
+                Health::Degraded { reason: current } => **current != *reason,
                 Health::Failed { .. } => false,
             };
             if is_new {
                 tracing::error!(reason, "writes are refused until the disk works again");
-                *health = Health::Hindered { reason: reason.into() };
+                *health = Health::Degraded { reason: reason.into() };
             }
             is_new
         });
     }
 
     /// Clears a temporary disk failure.
-    pub(crate) fn mend(&self) {
+    pub(crate) fn clear_degraded(&self) {
         self.0.send_if_modified(|health| {
-            let was_hindered = matches!(health, Health::Hindered { .. });
-            if was_hindered {
+            let was_degraded = matches!(health, Health::Degraded { .. });
+            if was_degraded {
                 tracing::info!("the disk works again; writes are accepted");
-                *health = Health::Well;
+                *health = Health::Healthy;
             }
-            was_hindered
+            was_degraded
         });
     }
 
@@ -92,20 +88,20 @@ impl Failure {
     pub(crate) fn get(&self) -> Option<Arc<str>> {
         match &*self.0.borrow() {
             Health::Failed { reason } => Some(reason.clone()),
-            Health::Well | Health::Hindered { .. } => None,
+            Health::Healthy | Health::Degraded { .. } => None,
         }
     }
 
     /// Returns the reason for a temporary or permanent failure, if any.
-    pub(crate) fn refusal(&self) -> Option<Arc<str>> {
-        self.0.borrow().refusal().cloned()
+    pub(crate) fn rejection_reason(&self) -> Option<Arc<str>> {
+        self.0.borrow().rejection_reason().cloned()
     }
 
     /// Waits until writes are rejected and returns the reason.
-    pub(crate) async fn refuses(&self) -> Arc<str> {
+    pub(crate) async fn wait_for_rejection(&self) -> Arc<str> {
         let mut health = self.subscribe();
         loop {
-            if let Some(reason) = health.borrow_and_update().refusal() {
+            if let Some(reason) = health.borrow_and_update().rejection_reason() {
                 return reason.clone();
             }
             // Cannot fail: `self` holds the sender.
@@ -114,9 +110,9 @@ impl Failure {
     }
 
     /// Waits until writes are accepted or have failed permanently.
-    pub(crate) async fn settled(&self) {
+    pub(crate) async fn wait_while_degraded(&self) {
         let mut health = self.subscribe();
-        let _ = health.wait_for(|health| !matches!(health, Health::Hindered { .. })).await;
+        let _ = health.wait_for(|health| !matches!(health, Health::Degraded { .. })).await;
     }
 
     pub(crate) fn subscribe(&self) -> watch::Receiver<Health> {
@@ -131,15 +127,15 @@ mod tests {
     #[test]
     fn degraded_state_recovers_but_failure_is_permanent() {
         let failure = Failure::default();
-        failure.hinder("full");
-        assert_eq!((failure.refusal().as_deref(), failure.get()), (Some("full"), None));
-        failure.mend();
-        assert_eq!(failure.refusal(), None);
+        failure.set_degraded("full");
+        assert_eq!((failure.rejection_reason().as_deref(), failure.get()), (Some("full"), None));
+        failure.clear_degraded();
+        assert_eq!(failure.rejection_reason(), None);
         failure.set("damaged");
-        failure.hinder("full");
-        failure.mend();
+        failure.set_degraded("full");
+        failure.clear_degraded();
         failure.set("later");
         assert_eq!(failure.get().as_deref(), Some("damaged"));
-        assert_eq!(failure.refusal().as_deref(), Some("damaged"));
+        assert_eq!(failure.rejection_reason().as_deref(), Some("damaged"));
     }
 }

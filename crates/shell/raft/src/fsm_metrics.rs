@@ -4,7 +4,7 @@ use metrics::Series;
 use state::{AclCommand, Command};
 
 /// Returns the series for a command, or `None` if Consul has no equivalent.
-pub(crate) fn fsm_series_of(command: &Command) -> Option<Series> {
+pub(crate) fn fsm_series(command: &Command) -> Option<Series> {
     Some(match command {
         Command::Register(_) => "fsm.register".into(),
         Command::Deregister(_) => "fsm.deregister".into(),
@@ -23,12 +23,12 @@ pub(crate) fn fsm_series_of(command: &Command) -> Option<Series> {
         Command::CoordinatesPut(_) => "fsm.coordinate.batch-update".into(),
         Command::AutopilotPut { .. } => "fsm.autopilot".into(),
         Command::ReapTombstones { .. } => with_op("fsm.tombstone", "reap"),
-        Command::Acl(command) => return of_acl(command),
+        Command::Acl(command) => return acl_series(command),
         _ => return None,
     })
 }
 
-const fn of_acl(command: &AclCommand) -> Option<Series> {
+const fn acl_series(command: &AclCommand) -> Option<Series> {
     Some(match command {
         AclCommand::TokenPut { .. } => with_op("fsm.acl.token", "upsert"),
         AclCommand::Bootstrap { .. } => with_op("fsm.acl.token", "bootstrap"),

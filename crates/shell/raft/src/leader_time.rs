@@ -23,7 +23,7 @@ impl LeaderTime {
         let steady = self.clock.millis();
         let ahead = stored.saturating_sub(steady);
         let log_time = steady + ahead.max(self.ahead.fetch_max(ahead, Ordering::Relaxed));
-        (log_time, steady.saturating_add_signed(self.clock.behind()))
+        (log_time, steady.saturating_add_signed(self.clock.wall_offset()))
     }
 }
 

@@ -19,7 +19,7 @@ pub struct Leadership {
 }
 
 /// Updates `leadership` until Raft stops, then clears `is_leader` and records any fatal error.
-pub(crate) async fn follow(
+pub(crate) async fn track(
     raft: Raft<TypeConfig, Machine>,
     mut applied_term: watch::Receiver<u64>,
     leadership: watch::Sender<Leadership>,
@@ -28,7 +28,7 @@ pub(crate) async fn follow(
     let mut metrics = raft.server_metrics();
     loop {
         let applied = *applied_term.borrow_and_update();
-        let now = of(&metrics.borrow_and_update(), applied);
+        let now = from_metrics(&metrics.borrow_and_update(), applied);
         leadership.send_if_modified(|before| {
             let is_new = *before != now;
             *before = now;
@@ -52,7 +52,7 @@ pub(crate) async fn follow(
 
 /// Derives leadership from Raft's metrics. A leader appends an entry at the start of its term, so
 /// applying any entry of that term implies that all earlier commits are applied.
-fn of(metrics: &RaftServerMetrics<TypeConfig>, applied_term: u64) -> Leadership {
+fn from_metrics(metrics: &RaftServerMetrics<TypeConfig>, applied_term: u64) -> Leadership {
     let term = metrics.vote.leader_id.term;
     Leadership { is_leader: metrics.state == ServerState::Leader && applied_term == term, term }
 }

@@ -59,7 +59,7 @@ pub use error::{NotReady, OpenError, ProposeError};
 pub use failure::Health;
 pub use leadership::Leadership;
 pub use options::{Options, Storage};
-pub use propose::{MAX_COMMAND_BYTES, ROOM_BESIDE_VALUE};
+pub use propose::{COMMAND_OVERHEAD_BYTES, MAX_COMMAND_BYTES};
 pub use published::{Change, Published, Subscription};
 
 #[cfg(test)]

@@ -36,16 +36,16 @@ use crate::{
 };
 use disk::Change;
 use tail::Tail;
-use writer::{Done, Flushed, Job, Writer};
+use writer::{Done, FlushCallback, Job, Writer};
 
-pub(crate) use disk::{About, Disk};
+pub(crate) use disk::{Disk, MetadataKey};
 
 /// Maximum size of a batched read, in bytes.
 const READ_BYTES: usize = 1 << 20;
 
 /// Maximum number of retries of a failed read while writes are healthy.
 const READ_ATTEMPTS: u32 = 5;
-const READ_AGAIN_AFTER: Duration = Duration::from_millis(20);
+const READ_RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Shared handle to this server's Raft log.
 #[derive(Clone, Debug)]
@@ -117,7 +117,7 @@ impl LogStore {
     }
 
     /// Enables append latency metrics. Later calls are ignored.
-    pub(crate) fn report_to(&self, metrics: &Arc<Metrics>) {
+    pub(crate) fn set_metrics(&self, metrics: &Arc<Metrics>) {
         self.shared.metrics.get_or_init(|| metrics.clone());
     }
 
@@ -127,7 +127,7 @@ impl LogStore {
 
     /// Waits until the entries not covered by a snapshot reach `limit` bytes, then resets the
     /// count.
-    pub(crate) async fn grown_by(&self, limit: u64) {
+    pub(crate) async fn wait_for_growth(&self, limit: u64) {
         let growth = &self.shared.growth;
         growth.limit.store(limit, Ordering::SeqCst);
         while growth.bytes.load(Ordering::SeqCst) < limit {
@@ -148,17 +148,17 @@ impl LogStore {
     }
 
     fn send(&self, job: Job) -> io::Result<()> {
-        self.writer.send(job).map_err(|Closed| self.refusal())
+        self.writer.send(job).map_err(|Closed| self.closed_error())
     }
 
     /// Submits a job and waits until it is durable.
-    async fn written(&self, job: impl FnOnce(Done) -> Job + Send) -> io::Result<()> {
-        let (done, answer) = oneshot::channel();
+    async fn send_and_wait(&self, job: impl FnOnce(Done) -> Job + Send) -> io::Result<()> {
+        let (done, receiver) = oneshot::channel();
         self.send(job(done))?;
-        answer.await.unwrap_or_else(|_| Err(self.refusal()))
+        receiver.await.unwrap_or_else(|_| Err(self.closed_error()))
     }
 
-    fn refusal(&self) -> io::Error {
+    fn closed_error(&self) -> io::Error {
         let reason = self.shared.failure.get();
         io::Error::other(reason.as_deref().unwrap_or("the raft log is closed").to_owned())
     }
@@ -183,7 +183,7 @@ impl Shared {
 
     /// Reads like [`Self::read`], but retries while the disk is failing, because an error here
     /// stops Raft.
-    async fn read_patiently(&self, start: u64, end: u64, limit: usize) -> io::Result<Vec<Entry>> {
+    async fn read_with_retry(&self, start: u64, end: u64, limit: usize) -> io::Result<Vec<Entry>> {
         let mut attempts = READ_ATTEMPTS;
         loop {
             let error = match self.read(start, end, limit) {
@@ -196,12 +196,12 @@ impl Shared {
             }
             // Attempts do not count during a known disk failure. Otherwise retry a few times, as
             // the writer may be about to report one.
-            if self.failure.refusal().is_none() {
+            if self.failure.rejection_reason().is_none() {
                 attempts -= 1;
             }
             tracing::debug!(%error, "retrying raft log read");
-            rt::sleep(READ_AGAIN_AFTER).await;
-            self.failure.settled().await;
+            rt::sleep(READ_RETRY_INTERVAL).await;
+            self.failure.wait_while_degraded().await;
         }
     }
 
@@ -218,11 +218,11 @@ impl Shared {
         };
         let Some(view) = view else { return Ok(newer) };
         let mut entries = view.entries(start, end.min(boundary), limit)?;
-        let mut room = limit.saturating_sub(entries.iter().map(tail::size).sum());
+        let mut remaining = limit.saturating_sub(entries.iter().map(tail::size).sum());
         if entries.last().is_some_and(|last| last.log_id.index + 1 == boundary) {
             newer.retain(|entry| {
-                let fits = tail::size(entry) <= room;
-                room = if fits { room - tail::size(entry) } else { 0 };
+                let fits = tail::size(entry) <= remaining;
+                remaining = if fits { remaining - tail::size(entry) } else { 0 };
                 fits
             });
             entries.append(&mut newer);
@@ -239,11 +239,11 @@ impl RaftLogReader<TypeConfig> for LogReader {
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
         let (start, end) = bounds(&range);
-        self.shared.read_patiently(start, end, usize::MAX).await
+        self.shared.read_with_retry(start, end, usize::MAX).await
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
-        self.shared.read_patiently(start, end, READ_BYTES).await
+        self.shared.read_with_retry(start, end, READ_BYTES).await
     }
 
     /// Streams entries in chunks to bound memory use during replay. Stops at the end of the log.
@@ -256,21 +256,21 @@ impl RaftLogReader<TypeConfig> for LogReader {
     {
         let (start, end) = bounds(&range);
         let shared = self.shared.clone();
-        let pieces = stream::try_unfold((shared, start), move |(shared, start)| async move {
+        let chunks = stream::try_unfold((shared, start), move |(shared, start)| async move {
             if start >= end {
                 return Ok(None);
             }
-            let entries = shared.read_patiently(start, end, READ_BYTES).await?;
+            let entries = shared.read_with_retry(start, end, READ_BYTES).await?;
             let next = entries.last().map(|last| last.log_id.index + 1);
             Ok::<_, io::Error>(
                 next.map(|next| (stream::iter(entries.into_iter().map(Ok)), (shared, next))),
             )
         });
-        pieces.try_flatten()
+        chunks.try_flatten()
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
-        let stored: Option<StoredVote> = self.shared.disk.view()?.about(About::Vote)?;
+        let stored: Option<StoredVote> = self.shared.disk.view()?.metadata(MetadataKey::Vote)?;
         Ok(stored.map(Into::into))
     }
 }
@@ -284,7 +284,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             (tail.last().cloned(), tail.purged())
         };
         let view = self.shared.disk.view()?;
-        let stored: Option<StoredLogId> = view.about(About::Purged)?;
+        let stored: Option<StoredLogId> = view.metadata(MetadataKey::Purged)?;
         let purged = purged.max(stored.map(LogId::from));
         let last = match newest {
             Some(entry) => Some(entry),
@@ -300,16 +300,18 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         let vote = *vote;
-        self.written(|done| Job::SaveVote { vote, done }).await
+        self.send_and_wait(|done| Job::SaveVote { vote, done }).await
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
-        self.writer.leave(Job::SaveCommitted(committed)).map_err(|Closed| self.refusal())
+        self.writer
+            .send_deferred(Job::SaveCommitted(committed))
+            .map_err(|Closed| self.closed_error())
     }
 
     async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
         let stored: Option<Option<StoredLogId>> =
-            self.shared.disk.view()?.about(About::Committed)?;
+            self.shared.disk.view()?.metadata(MetadataKey::Committed)?;
         Ok(stored.flatten().map(Into::into))
     }
 
@@ -323,7 +325,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             let mut tail = self.shared.tail();
             entries.iter().for_each(|entry| tail.push(entry.clone()));
         }
-        self.send(Job::Append { entries, flushed: Flushed::new(callback) })?;
+        self.send(Job::Append { entries, flushed: FlushCallback::new(callback) })?;
         // The runtime schedules Raft right after each proposer, which would append entries one at a
         // time. Yield so that other proposals accumulate into a batch during the disk write.
         rt::yield_now().await;
@@ -333,7 +335,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
         let from = last.map_or(0, |last| last.index + 1);
         self.shared.tail().remove_from(from);
-        self.written(|done| Job::Truncate { from, done }).await?;
+        self.send_and_wait(|done| Job::Truncate { from, done }).await?;
         // Truncate again: an in-flight append may have marked some of these entries as flushed.
         self.shared.tail().remove_from(from);
         Ok(())

@@ -32,7 +32,7 @@ use crate::{
 use applier::{Applier, Done, Job};
 use builder::Builder;
 
-pub(crate) use applier::check_agreed;
+pub(crate) use applier::check_apply_version;
 
 /// Approximate maximum size of an apply batch, in bytes.
 const BATCH_BYTES: usize = 1 << 20;
@@ -60,12 +60,12 @@ impl Machine {
         let publisher = Arc::new(Publisher::new(version.clone()));
         let applier = Applier::new(version, publisher.clone(), failure.clone(), apply_version);
         let applier = Arc::new(Mutex::new(applier));
-        let at_work = applier.clone();
+        let thread_applier = applier.clone();
         let worker = Worker::start("raft-apply", move |jobs| {
             // A poisoned lock means a command panicked. Apply nothing more; dropping the jobs
             // notifies their waiters.
-            if let Ok(mut applier) = at_work.lock() {
-                applier.work(jobs);
+            if let Ok(mut applier) = thread_applier.lock() {
+                applier.run_jobs(jobs);
             }
         })?;
         let builder = Builder::new(snapshots);
@@ -73,9 +73,9 @@ impl Machine {
     }
 
     /// Enables per-command apply latency metrics.
-    pub(crate) fn report_to(&self, metrics: &Arc<metrics::Metrics>) {
+    pub(crate) fn set_metrics(&self, metrics: &Arc<metrics::Metrics>) {
         if let Ok(mut applier) = self.applier.lock() {
-            applier.report_to(metrics.clone());
+            applier.set_metrics(metrics.clone());
         }
     }
 
@@ -100,12 +100,12 @@ impl Machine {
 
     /// Writes a final snapshot after [`Self::close`]. The next startup then skips log replay, which
     /// is faster and stops a stricter later release from revalidating accepted commands.
-    pub(crate) async fn keep(&self) {
+    pub(crate) async fn write_final_snapshot(&self) {
         let (version, snapshots) = (self.publisher.version(), self.builder.snapshots().clone());
-        if snapshots.has(&version) {
+        if snapshots.is_current(&version) {
             return;
         }
-        match rt::blocking(move || snapshots.keep(&version)).await {
+        match rt::blocking(move || snapshots.save(&version)).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => {
                 tracing::warn!(%error, "failed to write a snapshot at shutdown; no data is lost");
@@ -125,14 +125,14 @@ impl Machine {
         self.builder.idle().await;
     }
 
-    async fn ask(&self, job: impl FnOnce(Done) -> Job + Send) -> io::Result<()> {
-        let (done, answer) = oneshot::channel();
-        self.worker.send(job(done)).map_err(|_| self.stopped())?;
-        answer.await.unwrap_or_else(|_| Err(self.stopped()))
+    async fn submit(&self, job: impl FnOnce(Done) -> Job + Send) -> io::Result<()> {
+        let (done, receiver) = oneshot::channel();
+        self.worker.send(job(done)).map_err(|_| self.stopped_error())?;
+        receiver.await.unwrap_or_else(|_| Err(self.stopped_error()))
     }
 
-    fn stopped(&self) -> io::Error {
-        self.failure.keep(io::Error::other("commands are no longer applied"))
+    fn stopped_error(&self) -> io::Error {
+        self.failure.record_fatal(io::Error::other("commands are no longer applied"))
     }
 }
 
@@ -158,22 +158,22 @@ impl RaftStateMachine<TypeConfig> for Machine {
             batch.push((entry, responder));
             if bytes >= BATCH_BYTES {
                 let entries = std::mem::take(&mut batch);
-                self.ask(|done| Job::Apply { entries, done }).await?;
+                self.submit(|done| Job::Apply { entries, done }).await?;
                 bytes = 0;
             }
         }
         match &*batch {
             [] => return Ok(()),
-            [(entry, _)] if Applier::is_brief(entry) => {
-                return self.applier.lock().map_err(|_| self.stopped())?.apply(batch);
+            [(entry, _)] if Applier::can_apply_inline(entry) => {
+                return self.applier.lock().map_err(|_| self.stopped_error())?.apply(batch);
             }
             _ => {}
         }
-        self.ask(|done| Job::Apply { entries: batch, done }).await
+        self.submit(|done| Job::Apply { entries: batch, done }).await
     }
 
     async fn get_snapshot_builder(&mut self) -> Builder {
-        self.builder.of(self.publisher.version())
+        self.builder.for_version(self.publisher.version())
     }
 
     async fn install_snapshot(
@@ -184,12 +184,14 @@ impl RaftStateMachine<TypeConfig> for Machine {
         let (meta, snapshots) = (meta.clone(), self.builder.snapshots().clone());
         let loaded = rt::blocking(move || {
             let version = snapshot::load(&meta, data)?;
-            snapshots.keep(&version)?;
+            snapshots.save(&version)?;
             Ok(version)
         });
-        let version =
-            loaded.await.map_err(io::Error::other)?.map_err(|error| self.failure.keep(error))?;
-        self.ask(|done| Job::Install { version, done }).await
+        let version = loaded
+            .await
+            .map_err(io::Error::other)?
+            .map_err(|error| self.failure.record_fatal(error))?;
+        self.submit(|done| Job::Install { version, done }).await
     }
 
     async fn get_current_snapshot(

@@ -24,18 +24,18 @@ use crate::{
 
 /// Default maximum size of an encoded command, in bytes: the maximum KV value (512 KiB) plus
 /// [overhead](ROOM_BESIDE_VALUE).
-pub const MAX_COMMAND_BYTES: usize = (512 << 10) + ROOM_BESIDE_VALUE;
+pub const MAX_COMMAND_BYTES: usize = (512 << 10) + COMMAND_OVERHEAD_BYTES;
 /// Allowance for the parts of a command other than the KV value, in bytes.
-pub const ROOM_BESIDE_VALUE: usize = 64 << 10;
+pub const COMMAND_OVERHEAD_BYTES: usize = 64 << 10;
 
 /// Minimum size charged for a queued proposal, covering its task and channel. With 64 MiB, at most
 /// 65,536 proposals are queued.
-const LEAST_WAITING_BYTES: u32 = 1 << 10;
+const MIN_QUEUED_BYTES: u32 = 1 << 10;
 
 /// Maximum time that a proposal waits for a leader.
-const LEADER_WAIT: Duration = Duration::from_secs(2);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Delay between attempts while waiting for a leader.
-const RETRY_AFTER: Duration = Duration::from_millis(5);
+const RETRY_INTERVAL: Duration = Duration::from_millis(5);
 
 /// State shared by all proposals.
 #[derive(Clone)]
@@ -44,13 +44,13 @@ pub(crate) struct Proposer {
     machine: Machine,
     failure: Failure,
     /// Capacity for in-flight commands, one permit per byte.
-    room: Arc<Semaphore>,
+    in_flight: Arc<Semaphore>,
     capacity: u32,
     /// Maximum command size, in bytes.
-    largest: usize,
+    max_command_bytes: usize,
     /// Capacity for queued commands, one permit per byte.
-    line: Arc<Semaphore>,
-    line_capacity: u32,
+    queue: Arc<Semaphore>,
+    queue_capacity: u32,
     /// Highest apply version that this server supports.
     apply_version: u32,
     pub(crate) time: Arc<LeaderTime>,
@@ -68,11 +68,11 @@ impl Proposer {
             raft,
             machine,
             failure,
-            room: Arc::new(Semaphore::new(in_flight_bytes as usize)),
+            in_flight: Arc::new(Semaphore::new(in_flight_bytes as usize)),
             capacity: in_flight_bytes,
-            largest: options.max_command_bytes,
-            line: Arc::new(Semaphore::new(waiting_bytes as usize)),
-            line_capacity: waiting_bytes,
+            max_command_bytes: options.max_command_bytes,
+            queue: Arc::new(Semaphore::new(waiting_bytes as usize)),
+            queue_capacity: waiting_bytes,
             apply_version: options.apply_version,
             time: Arc::new(LeaderTime::start()),
         }
@@ -94,38 +94,39 @@ impl Proposer {
         let envelope = Envelope { format: FORMAT, now, request_id, command };
         let bytes = envelope.encode_with_wall_clock(wall_clock)?;
         let size = bytes.len();
-        if size > self.largest {
-            return Err(ProposeError::TooLarge { size, limit: self.largest });
+        if size > self.max_command_bytes {
+            return Err(ProposeError::TooLarge { size, limit: self.max_command_bytes });
         }
-        if let Some(reason) = self.failure.refusal() {
+        if let Some(reason) = self.failure.rejection_reason() {
             return Err(ProposeError::Failed { reason });
         }
-        let room = self.room_for(size).await?;
+        let permit = self.acquire(size).await?;
         // The command holds its permit until it is resolved, even if the caller is cancelled.
-        let attempt = rt::Uncancelled::new(self.clone().write(Write(bytes.into()), room));
+        let attempt = rt::Uncancelled::new(self.clone().write(Write(bytes.into()), permit));
         tokio::select! {
             biased;
             result = attempt => result,
-            reason = self.failure.refuses() => Err(ProposeError::Unconfirmed { reason }),
+            reason = self.failure.wait_for_rejection() => Err(ProposeError::Unconfirmed { reason }),
         }
     }
 
     /// Acquires in-flight capacity for `size` bytes, queueing for it unless the queue is also full.
-    async fn room_for(&self, size: usize) -> Result<OwnedSemaphorePermit, ProposeError> {
+    async fn acquire(&self, size: usize) -> Result<OwnedSemaphorePermit, ProposeError> {
         let size = u32::try_from(size).unwrap_or(u32::MAX);
-        let wanted = size.min(self.capacity);
-        if let Ok(room) = self.room.clone().try_acquire_many_owned(wanted) {
-            return Ok(room);
+        let permits = size.min(self.capacity);
+        if let Ok(permit) = self.in_flight.clone().try_acquire_many_owned(permits) {
+            return Ok(permit);
         }
-        let place = self.line.clone().try_acquire_many_owned(size.max(LEAST_WAITING_BYTES));
-        let place = place.map_err(|_| ProposeError::Busy { limit: self.line_capacity })?;
-        let room = tokio::select! {
+        let queue_permit = self.queue.clone().try_acquire_many_owned(size.max(MIN_QUEUED_BYTES));
+        let queue_permit =
+            queue_permit.map_err(|_| ProposeError::Busy { limit: self.queue_capacity })?;
+        let permit = tokio::select! {
             biased;
-            room = self.room.clone().acquire_many_owned(wanted) => room,
-            reason = self.failure.refuses() => return Err(ProposeError::Failed { reason }),
+            permit = self.in_flight.clone().acquire_many_owned(permits) => permit,
+            reason = self.failure.wait_for_rejection() => return Err(ProposeError::Failed { reason }),
         };
-        drop(place);
-        room.map_err(|_| ProposeError::Stopped)
+        drop(queue_permit);
+        permit.map_err(|_| ProposeError::Stopped)
     }
 
     /// Returns the log time, plus the wall time if it differs and all servers support it.
@@ -137,8 +138,12 @@ impl Proposer {
 
     /// Retries until the command is applied or rejected. Retries are safe because the store
     /// deduplicates by request ID.
-    async fn write(self, write: Write, room: OwnedSemaphorePermit) -> Result<Reply, ProposeError> {
-        let deadline = rt::now() + LEADER_WAIT;
+    async fn write(
+        self,
+        write: Write,
+        permit: OwnedSemaphorePermit,
+    ) -> Result<Reply, ProposeError> {
+        let deadline = rt::now() + LEADER_TIMEOUT;
         let result = loop {
             let error = match self.raft.client_write(write.clone()).await {
                 Ok(written) => match written.data {
@@ -151,9 +156,9 @@ impl Proposer {
             if let Err(refused) = self.may_retry(error, deadline) {
                 break Err(refused);
             }
-            rt::sleep_until(rt::now() + RETRY_AFTER).await;
+            rt::sleep_until(rt::now() + RETRY_INTERVAL).await;
         };
-        drop(room);
+        drop(permit);
         result
     }
 
@@ -165,24 +170,24 @@ impl Proposer {
         match error {
             RaftError::APIError(
                 ClientWriteError::ForwardToLeader(to) | ClientWriteError::LogEntryDiscarded(to),
-            ) => self.forwarded(to, deadline),
+            ) => self.handle_redirect(to, deadline),
             RaftError::APIError(other) => {
                 Err(ProposeError::Failed { reason: other.to_string().into() })
             }
-            RaftError::Fatal(fatal) => Err(self.ended(&fatal)),
+            RaftError::Fatal(fatal) => Err(self.fatal_error(&fatal)),
         }
     }
 
     /// Handles a redirect. Right after an election it may name no leader or this server; the write
     /// is then retried until the deadline.
-    fn forwarded(
+    fn handle_redirect(
         &self,
         to: ForwardToLeader<TypeConfig>,
         deadline: Instant,
     ) -> Result<(), ProposeError> {
-        let own = Some(*self.raft.node_id());
+        let local_id = Some(*self.raft.node_id());
         match to.leader_node {
-            Some(leader) if to.leader_id != own => {
+            Some(leader) if to.leader_id != local_id => {
                 Err(ProposeError::NotLeader { leader: leader.addr })
             }
             _ if rt::now() < deadline => Ok(()),
@@ -190,7 +195,7 @@ impl Proposer {
         }
     }
 
-    fn ended(&self, fatal: &Fatal<TypeConfig>) -> ProposeError {
+    fn fatal_error(&self, fatal: &Fatal<TypeConfig>) -> ProposeError {
         match (self.failure.get(), fatal) {
             (Some(reason), _) => ProposeError::Unconfirmed { reason },
             (None, Fatal::Stopped) => ProposeError::Stopped,

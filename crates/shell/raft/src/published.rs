@@ -50,19 +50,20 @@ impl Subscription {
 
 /// Subscribers with the same table filter. Waking uninterested subscribers would cost more than a
 /// single write.
-struct Audience {
+struct SubscriberGroup {
     /// Table filter; `None` matches all tables.
     tables: Option<&'static [TableId]>,
     changes: broadcast::Sender<Change>,
 }
 
-impl Audience {
-    fn wants(&self, touched: &[Touched]) -> bool {
-        let is_wanted = |tables: &[TableId]| touched.iter().any(|row| tables.contains(&row.table));
-        self.changes.receiver_count() > 0 && self.tables.is_none_or(is_wanted)
+impl SubscriberGroup {
+    fn matches(&self, touched: &[Touched]) -> bool {
+        let touches_any =
+            |tables: &[TableId]| touched.iter().any(|row| tables.contains(&row.table));
+        self.changes.receiver_count() > 0 && self.tables.is_none_or(touches_any)
     }
 
-    fn tell(&self, change: &Change) {
+    fn notify(&self, change: &Change) {
         // Fails only if there are no receivers.
         let _ = self.changes.send(change.clone());
     }
@@ -72,7 +73,7 @@ impl Audience {
 pub(crate) struct Publisher {
     version: ArcSwap<Version>,
     watchers: Watchers,
-    audiences: Mutex<Vec<Audience>>,
+    groups: Mutex<Vec<SubscriberGroup>>,
     applied_term: watch::Sender<u64>,
 }
 
@@ -81,7 +82,7 @@ impl Publisher {
         Self {
             version: ArcSwap::from_pointee(version),
             watchers: Watchers::default(),
-            audiences: Mutex::default(),
+            groups: Mutex::default(),
             applied_term: watch::channel(0).0,
         }
     }
@@ -96,12 +97,12 @@ impl Publisher {
 
     /// Subscribes to all batches, or to those that change one of these tables.
     pub(crate) fn subscribe(&self, tables: Option<&'static [TableId]>) -> Subscription {
-        let mut audiences = self.audiences();
-        if let Some(audience) = audiences.iter().find(|audience| audience.tables == tables) {
-            return Subscription(audience.changes.subscribe());
+        let mut groups = self.groups();
+        if let Some(group) = groups.iter().find(|group| group.tables == tables) {
+            return Subscription(group.changes.subscribe());
         }
         let (changes, subscription) = broadcast::channel(BACKLOG);
-        audiences.push(Audience { tables, changes });
+        groups.push(SubscriberGroup { tables, changes });
         Subscription(subscription)
     }
 
@@ -118,12 +119,12 @@ impl Publisher {
         self.swap(version);
         if is_new {
             self.watchers.fire(&touched);
-            let audiences = self.audiences();
-            let wanting: Vec<&Audience> =
-                audiences.iter().filter(|audience| audience.wants(&touched)).collect();
-            if !wanting.is_empty() {
+            let groups = self.groups();
+            let interested: Vec<&SubscriberGroup> =
+                groups.iter().filter(|group| group.matches(&touched)).collect();
+            if !interested.is_empty() {
                 let batch = Change::Batch(Arc::new(Published { store, touched }));
-                wanting.iter().for_each(|audience| audience.tell(&batch));
+                interested.iter().for_each(|group| group.notify(&batch));
             }
         }
     }
@@ -132,11 +133,11 @@ impl Publisher {
     pub(crate) fn replace(&self, version: Version) {
         self.swap(version);
         self.watchers.fire_all();
-        self.audiences().iter().for_each(|audience| audience.tell(&Change::Rescan));
+        self.groups().iter().for_each(|group| group.notify(&Change::Rescan));
     }
 
-    fn audiences(&self) -> MutexGuard<'_, Vec<Audience>> {
-        self.audiences.lock()
+    fn groups(&self) -> MutexGuard<'_, Vec<SubscriberGroup>> {
+        self.groups.lock()
     }
 
     fn swap(&self, version: Version) {

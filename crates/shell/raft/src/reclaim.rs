@@ -16,7 +16,7 @@ use std::{
 use crate::rt::{Pause, Worker};
 
 /// Bytes truncated from a deleted file per step; the size of a log segment.
-const PIECE: u64 = 8 << 20;
+const CHUNK_BYTES: u64 = 8 << 20;
 /// Delay after each step.
 const PAUSE: Duration = Duration::from_millis(10);
 /// Maximum number of files per batch that are freed gradually. The rest are closed immediately, so
@@ -26,7 +26,7 @@ const MAX_WAITING: usize = 256;
 /// An open handle to a deleted file.
 pub(crate) trait Removed: Sized + Send + 'static {
     /// Frees part of the file and returns the remainder, if any.
-    fn free_piece(self) -> Option<Self>;
+    fn free_chunk(self) -> Option<Self>;
 }
 
 /// Frees deleted files on a lazily started thread. After drop, the remaining files are freed
@@ -58,7 +58,7 @@ impl<T: Removed> Reclaimer<T> {
 
     /// Returns `true` if any file has been submitted.
     #[cfg(test)]
-    pub(crate) fn has_begun(&self) -> bool {
+    pub(crate) fn has_started(&self) -> bool {
         self.worker.get().is_some()
     }
 }
@@ -74,7 +74,7 @@ fn free_all<T: Removed>(mut all: Vec<T>, mut pause: impl FnMut()) {
     for removed in all {
         let mut left = Some(removed);
         while let Some(removed) = left {
-            left = removed.free_piece();
+            left = removed.free_chunk();
             pause();
         }
     }
@@ -91,13 +91,15 @@ impl Unlinked {
         // A symlink's target keeps its link, so it is not truncated either.
         let file = File::options().write(true).open(path).ok();
         fs::remove_file(path)?;
-        Ok(file.filter(|file| file.metadata().is_ok_and(|about| about.nlink() == 0)).map(Self))
+        Ok(file
+            .filter(|file| file.metadata().is_ok_and(|metadata| metadata.nlink() == 0))
+            .map(Self))
     }
 }
 
 impl Removed for Unlinked {
-    fn free_piece(self) -> Option<Self> {
-        let left = self.0.metadata().ok()?.len().checked_sub(PIECE)?;
+    fn free_chunk(self) -> Option<Self> {
+        let left = self.0.metadata().ok()?.len().checked_sub(CHUNK_BYTES)?;
         self.0.set_len(left).ok().map(|()| self)
     }
 }
@@ -108,7 +110,7 @@ mod tests {
 
     use super::*;
 
-    fn file_of(path: &Path, length: u64) -> File {
+    fn create_file(path: &Path, length: u64) -> File {
         let file = File::create(path).unwrap();
         file.set_len(length).unwrap();
         file
@@ -118,33 +120,33 @@ mod tests {
     fn frees_large_file_in_throttled_steps() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("snapshot");
-        let file = file_of(&path, 2 * PIECE + 5);
+        let file = create_file(&path, 2 * CHUNK_BYTES + 5);
         let removed = Unlinked::remove(&path).unwrap().unwrap();
         assert!(!path.exists());
         let mut lengths = Vec::new();
         free_all(vec![removed], || lengths.push(file.metadata().unwrap().len()));
-        assert_eq!(lengths, [PIECE + 5, 5, 5]);
+        assert_eq!(lengths, [CHUNK_BYTES + 5, 5, 5]);
     }
 
     #[test]
     fn does_not_truncate_linked_files() {
         let folder = tempfile::tempdir().unwrap();
         let [backup, hard, soft] = ["backup", "hard", "soft"].map(|name| folder.path().join(name));
-        file_of(&backup, 2 * PIECE);
+        create_file(&backup, 2 * CHUNK_BYTES);
         fs::hard_link(&backup, &hard).unwrap();
         std::os::unix::fs::symlink(&backup, &soft).unwrap();
         for path in [hard, soft] {
             assert!(Unlinked::remove(&path).unwrap().is_none());
             assert!(!path.exists());
         }
-        assert_eq!(fs::metadata(&backup).unwrap().len(), 2 * PIECE);
+        assert_eq!(fs::metadata(&backup).unwrap().len(), 2 * CHUNK_BYTES);
     }
 
     /// Reports the name of the thread that frees it.
-    struct Telling(mpsc::SyncSender<Option<String>>);
+    struct ThreadReporter(mpsc::SyncSender<Option<String>>);
 
-    impl Removed for Telling {
-        fn free_piece(self) -> Option<Self> {
+    impl Removed for ThreadReporter {
+        fn free_chunk(self) -> Option<Self> {
             self.0.send(std::thread::current().name().map(str::to_owned)).unwrap();
             None
         }
@@ -152,20 +154,22 @@ mod tests {
 
     #[test]
     fn frees_all_files_in_background_even_after_drop() {
-        let (tell, told) = mpsc::sync_channel(3);
+        let (sender, receiver) = mpsc::sync_channel(3);
         let reclaimer = Reclaimer::default();
-        (0..3).for_each(|_| reclaimer.free(Telling(tell.clone())));
+        (0..3).for_each(|_| reclaimer.free(ThreadReporter(sender.clone())));
         let pause = reclaimer.pause.clone();
-        drop((reclaimer, tell));
+        drop((reclaimer, sender));
         assert!(pause.wait(Duration::ZERO), "pauses have ended");
-        assert_eq!(told.iter().flatten().collect::<Vec<_>>(), ["raft-purge"; 3]);
+        assert_eq!(receiver.iter().flatten().collect::<Vec<_>>(), ["raft-purge"; 3]);
     }
 
     #[test]
     fn throttled_backlog_is_bounded() {
-        let (tell, _told) = mpsc::sync_channel(2 * MAX_WAITING);
+        let (sender, _receiver) = mpsc::sync_channel(2 * MAX_WAITING);
         let mut pauses = 0;
-        free_all((0..2 * MAX_WAITING).map(|_| Telling(tell.clone())).collect(), || pauses += 1);
+        free_all((0..2 * MAX_WAITING).map(|_| ThreadReporter(sender.clone())).collect(), || {
+            pauses += 1
+        });
         assert_eq!(pauses, MAX_WAITING);
     }
 }

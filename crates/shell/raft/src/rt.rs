@@ -55,7 +55,7 @@ where
 }
 
 /// Returns the total system suspend time since boot, which [`now`] excludes.
-pub fn asleep() -> Duration {
+pub fn suspended_time() -> Duration {
     #[cfg(target_os = "linux")]
     {
         use rustix::time::{ClockId, clock_gettime};

@@ -17,7 +17,7 @@ use state::Store;
 use crate::{
     error::OpenError,
     reclaim::{Reclaimer, Unlinked},
-    snapshot_file::{self, UNFINISHED},
+    snapshot_file::{self, TMP_SUFFIX},
     types::{LogId, SnapshotMeta},
     version::Version,
 };
@@ -36,12 +36,12 @@ pub(crate) enum SnapshotData {
 pub(crate) struct Snapshots {
     /// `None` if everything is in memory.
     directory: Option<Arc<Path>>,
-    kept: Arc<Mutex<Kept>>,
+    retained: Arc<Mutex<Retained>>,
     reclaimer: Arc<Reclaimer<Unlinked>>,
 }
 
 #[derive(Debug, Default)]
-struct Kept {
+struct Retained {
     newest: Option<(SnapshotMeta, SnapshotData)>,
     /// The index of the snapshot before the newest.
     older: Option<u64>,
@@ -50,52 +50,55 @@ struct Kept {
 impl Snapshots {
     /// Creates an empty set that never writes to disk.
     pub(crate) fn in_memory() -> Self {
-        Self { directory: None, kept: Arc::default(), reclaimer: Arc::default() }
+        Self { directory: None, retained: Arc::default(), reclaimer: Arc::default() }
     }
 
     /// Opens the snapshots in a directory, and reads the newest one. Removes unfinished files.
     pub(crate) fn open(directory: &Path) -> Result<(Self, Version), OpenError> {
-        let refused =
+        let io_error =
             |action, path: &Path, source| OpenError::Io { action, path: path.into(), source };
-        let listed = list(directory).map_err(|error| refused("list", directory, error))?;
-        for path in listed.unfinished {
-            fs::remove_file(&path).map_err(|error| refused("remove", &path, error))?;
+        let listing = list(directory).map_err(|error| io_error("list", directory, error))?;
+        for path in listing.unfinished {
+            fs::remove_file(&path).map_err(|error| io_error("remove", &path, error))?;
         }
-        let mut kept = Kept::default();
+        let mut retained = Retained::default();
         let mut version = Version::default();
-        let mut indexes = listed.indexes.into_iter();
+        let mut indexes = listing.indexes.into_iter();
         if let Some(newest) = indexes.next() {
-            let path = path_of(directory, newest);
-            version = snapshot_file::read(&path).map_err(|error| unusable(&path, error))?;
+            let path = snapshot_path(directory, newest);
+            version = snapshot_file::read(&path).map_err(|error| open_error(&path, error))?;
             if version.applied.map(|id| id.index) != Some(newest) {
-                return Err(unusable(&path, snapshot_file::ReadError::Misnamed));
+                return Err(open_error(&path, snapshot_file::ReadError::Misnamed));
             }
-            kept.newest = Some((version.meta(), SnapshotData::File(path)));
-            kept.older = indexes.next();
+            retained.newest = Some((version.meta(), SnapshotData::File(path)));
+            retained.older = indexes.next();
         }
-        let kept = Arc::new(Mutex::new(kept));
-        Ok((Self { directory: Some(directory.into()), kept, reclaimer: Arc::default() }, version))
+        let retained = Arc::new(Mutex::new(retained));
+        Ok((
+            Self { directory: Some(directory.into()), retained, reclaimer: Arc::default() },
+            version,
+        ))
     }
 
     /// Saves `version` as the latest snapshot and removes all but the latest two. Blocking.
-    pub(crate) fn keep(&self, version: &Version) -> io::Result<()> {
+    pub(crate) fn save(&self, version: &Version) -> io::Result<()> {
         let Some(LogId { index, .. }) = version.applied else { return Ok(()) };
         let data = match &self.directory {
             None => SnapshotData::Memory(version.store.clone()),
             Some(directory) => {
-                let path = path_of(directory, index);
+                let path = snapshot_path(directory, index);
                 snapshot_file::write(&path, version)?;
                 SnapshotData::File(path)
             }
         };
-        let mut kept = self.lock();
-        let before = kept.newest.replace((version.meta(), data));
+        let mut retained = self.lock();
+        let before = retained.newest.replace((version.meta(), data));
         let before = before.and_then(|(meta, _)| meta.last_log_id).map(|id| id.index);
         if before.is_some_and(|before| before < index) {
-            kept.older = before;
+            retained.older = before;
         }
-        let older = kept.older;
-        drop(kept);
+        let older = retained.older;
+        drop(retained);
         if let Some(directory) = &self.directory {
             remove_others(directory, index, older, &self.reclaimer);
         }
@@ -115,22 +118,24 @@ impl Snapshots {
     }
 
     /// Returns `true` if the latest snapshot is at the index of `version`.
-    pub(crate) fn has(&self, version: &Version) -> bool {
+    pub(crate) fn is_current(&self, version: &Version) -> bool {
         let newest = self.newest().and_then(|(meta, _)| meta.last_log_id);
         newest.map(|id| id.index) == version.applied.map(|id| id.index)
     }
 
     /// Returns the index up to which the log can be purged.
     pub(crate) fn purgeable(&self) -> Option<u64> {
-        let kept = self.lock();
+        let retained = self.lock();
         match &self.directory {
-            Some(_) => kept.older,
-            None => kept.newest.as_ref().and_then(|(meta, _)| meta.last_log_id).map(|id| id.index),
+            Some(_) => retained.older,
+            None => {
+                retained.newest.as_ref().and_then(|(meta, _)| meta.last_log_id).map(|id| id.index)
+            }
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Kept> {
-        self.kept.lock()
+    fn lock(&self) -> MutexGuard<'_, Retained> {
+        self.retained.lock()
     }
 }
 
@@ -140,7 +145,7 @@ pub(crate) fn load(meta: &SnapshotMeta, data: SnapshotData) -> io::Result<Versio
         SnapshotData::Memory(store) => store,
         SnapshotData::File(path) => {
             let read = snapshot_file::read(&path);
-            read.map_err(|error| io::Error::other(unusable(&path, error).to_string()))?.store
+            read.map_err(|error| io::Error::other(open_error(&path, error).to_string()))?.store
         }
     };
     Ok(Version { store, applied: meta.last_log_id, servers: meta.last_membership.clone() })
@@ -154,10 +159,10 @@ fn remove_others(
     older: Option<u64>,
     reclaimer: &Reclaimer<Unlinked>,
 ) {
-    let kept = |index: &u64| *index == newest || Some(*index) == older;
-    let listed = list(directory).map(|listed| listed.indexes).unwrap_or_default();
-    for old in listed.into_iter().filter(|index| !kept(index)) {
-        let path = path_of(directory, old);
+    let retained = |index: &u64| *index == newest || Some(*index) == older;
+    let listing = list(directory).map(|listing| listing.indexes).unwrap_or_default();
+    for old in listing.into_iter().filter(|index| !retained(index)) {
+        let path = snapshot_path(directory, old);
         match Unlinked::remove(&path) {
             Ok(Some(file)) => reclaimer.free(file),
             Ok(None) => {}
@@ -170,34 +175,34 @@ fn remove_others(
 
 const PREFIX: &str = "snapshot-";
 
-fn path_of(directory: &Path, index: u64) -> PathBuf {
+fn snapshot_path(directory: &Path, index: u64) -> PathBuf {
     directory.join(format!("{PREFIX}{index}"))
 }
 
-struct Listed {
+struct Listing {
     /// The indexes of the snapshots, newest first.
     indexes: Vec<u64>,
     unfinished: Vec<PathBuf>,
 }
 
 /// Lists the snapshots in a directory. Other files are left alone.
-fn list(directory: &Path) -> io::Result<Listed> {
-    let mut listed = Listed { indexes: Vec::new(), unfinished: Vec::new() };
+fn list(directory: &Path) -> io::Result<Listing> {
+    let mut listing = Listing { indexes: Vec::new(), unfinished: Vec::new() };
     for file in fs::read_dir(directory)? {
         let file = file?;
         let name = file.file_name();
         let Some(rest) = name.to_str().and_then(|name| name.strip_prefix(PREFIX)) else { continue };
-        if rest.ends_with(UNFINISHED) {
-            listed.unfinished.push(file.path());
+        if rest.ends_with(TMP_SUFFIX) {
+            listing.unfinished.push(file.path());
         } else if let Ok(index) = rest.parse() {
-            listed.indexes.push(index);
+            listing.indexes.push(index);
         }
     }
-    listed.indexes.sort_unstable_by(|a, b| b.cmp(a));
-    Ok(listed)
+    listing.indexes.sort_unstable_by(|a, b| b.cmp(a));
+    Ok(listing)
 }
 
-fn unusable(path: &Path, error: snapshot_file::ReadError) -> OpenError {
+fn open_error(path: &Path, error: snapshot_file::ReadError) -> OpenError {
     match error {
         snapshot_file::ReadError::Io(source) => {
             OpenError::Io { action: "read", path: path.into(), source }

@@ -25,12 +25,12 @@ const MAGIC: [u8; 8] = *b"PCNSNAP\n";
 const FORMAT: u32 = 1;
 /// Header size in bytes: magic, format version, body length, metadata length, and a CRC-32 of those
 /// fields and the body.
-const HEADER: usize = 8 + 4 + 8 + 4 + CHECKSUM;
-const CHECKSUM: usize = 4;
+const HEADER_LEN: usize = 8 + 4 + 8 + 4 + CHECKSUM_LEN;
+const CHECKSUM_LEN: usize = 4;
 /// Number of bytes written between syncs.
-const PIECE: usize = 1 << 20;
+const SYNC_INTERVAL_BYTES: usize = 1 << 20;
 /// Suffix of a file that is still being written.
-pub(crate) const UNFINISHED: &str = ".tmp";
+pub(crate) const TMP_SUFFIX: &str = ".tmp";
 
 /// Failure to read a snapshot file.
 #[derive(Debug, thiserror::Error)]
@@ -58,7 +58,7 @@ pub(crate) enum ReadError {
 /// Atomically and durably writes a version to `path`.
 pub(crate) fn write(path: &Path, version: &Version) -> io::Result<()> {
     let mut name = OsString::from(path);
-    name.push(UNFINISHED);
+    name.push(TMP_SUFFIX);
     let unfinished = PathBuf::from(name);
     let written = write_file(&unfinished, version)
         .and_then(|()| fs::rename(&unfinished, path))
@@ -75,9 +75,9 @@ pub(crate) fn write(path: &Path, version: &Version) -> io::Result<()> {
 fn write_file(path: &Path, version: &Version) -> io::Result<()> {
     // Owner-only permissions, because the file contains secrets.
     let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(path)?;
-    let mut pieces = InPieces { file, waiting: 0 };
-    write_to(&mut pieces, version)?;
-    pieces.file.sync_all()
+    let mut writer = IncrementalSyncFile { file, unsynced: 0 };
+    write_to(&mut writer, version)?;
+    writer.file.sync_all()
 }
 
 /// Encodes a version in the format that [`parse`] reads.
@@ -89,12 +89,12 @@ pub(crate) fn to_bytes(version: &Version) -> io::Result<Vec<u8>> {
 
 /// Writes the body and then the header, which holds its length and checksum.
 fn write_to(to: &mut (impl Write + Seek), version: &Version) -> io::Result<()> {
-    to.seek(SeekFrom::Start(HEADER as u64))?;
+    to.seek(SeekFrom::Start(HEADER_LEN as u64))?;
     let meta = stored::encode(&StoredMeta::from(&version.meta()));
-    let mut body = Summed::new(&mut *to);
+    let mut body = ChecksumWriter::new(&mut *to);
     body.write_all(&meta)?;
     version.store.write_snapshot_to(&mut body)?;
-    let Summed { sum, length, .. } = body;
+    let ChecksumWriter { sum, length, .. } = body;
     to.rewind()?;
     to.write_all(&header(meta.len(), length, &sum))
 }
@@ -104,7 +104,7 @@ fn sync_directory(path: &Path) -> io::Result<()> {
 }
 
 fn header(meta: usize, length: u64, body: &Hasher) -> Vec<u8> {
-    let mut header = Vec::with_capacity(HEADER);
+    let mut header = Vec::with_capacity(HEADER_LEN);
     header.extend(MAGIC);
     header.extend(FORMAT.to_be_bytes());
     header.extend(length.to_be_bytes());
@@ -129,11 +129,11 @@ pub(crate) fn read(path: &Path) -> Result<Version, ReadError> {
 /// Reads a version from the content of a file.
 pub(crate) fn parse(from: &mut (impl Read + Seek)) -> Result<Version, ReadError> {
     let length = from.seek(SeekFrom::End(0))?;
-    let found = length.checked_sub(HEADER as u64).ok_or(ReadError::Foreign)?;
+    let found = length.checked_sub(HEADER_LEN as u64).ok_or(ReadError::Foreign)?;
     from.rewind()?;
-    let mut header = [0; HEADER];
+    let mut header = [0; HEADER_LEN];
     from.read_exact(&mut header)?;
-    let (summed, stored_checksum) = header.split_at(HEADER - CHECKSUM);
+    let (summed, stored_checksum) = header.split_at(HEADER_LEN - CHECKSUM_LEN);
     let (magic, mut numbers) = summed.split_at(MAGIC.len());
     if magic != MAGIC {
         return Err(ReadError::Foreign);
@@ -146,12 +146,12 @@ pub(crate) fn parse(from: &mut (impl Read + Seek)) -> Result<Version, ReadError>
     if expected != found {
         return Err(ReadError::Length { expected, found });
     }
-    let mut body = Summed::new(io::sink());
+    let mut body = ChecksumWriter::new(io::sink());
     io::copy(from, &mut body)?;
     if checksum(summed, &body.sum).to_be_bytes() != stored_checksum {
         return Err(ReadError::Checksum);
     }
-    from.seek(SeekFrom::Start(HEADER as u64))?;
+    from.seek(SeekFrom::Start(HEADER_LEN as u64))?;
     let (meta_length, mut meta) = (take_u32(&mut numbers), Vec::new());
     if from.by_ref().take(meta_length.into()).read_to_end(&mut meta)? != meta_length as usize {
         return Err(ReadError::Foreign);
@@ -169,19 +169,19 @@ fn take_u32(numbers: &mut &[u8]) -> u32 {
 }
 
 /// A writer that tracks the length and checksum of its output.
-struct Summed<W> {
+struct ChecksumWriter<W> {
     to: W,
     sum: Hasher,
     length: u64,
 }
 
-impl<W> Summed<W> {
+impl<W> ChecksumWriter<W> {
     fn new(to: W) -> Self {
         Self { to, sum: Hasher::new(), length: 0 }
     }
 }
 
-impl<W: Write> Write for Summed<W> {
+impl<W: Write> Write for ChecksumWriter<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let written = self.to.write(bytes)?;
         self.sum.update(bytes.get(..written).unwrap_or_default());
@@ -196,19 +196,19 @@ impl<W: Write> Write for Summed<W> {
 
 /// A file that is synced incrementally, so that the log's next sync does not wait for the whole
 /// snapshot.
-struct InPieces {
+struct IncrementalSyncFile {
     file: File,
     /// Number of bytes since the last sync.
-    waiting: usize,
+    unsynced: usize,
 }
 
-impl Write for InPieces {
+impl Write for IncrementalSyncFile {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let written = self.file.write(bytes)?;
-        self.waiting += written;
-        if self.waiting >= PIECE {
+        self.unsynced += written;
+        if self.unsynced >= SYNC_INTERVAL_BYTES {
             self.file.sync_data()?;
-            self.waiting = 0;
+            self.unsynced = 0;
         }
         Ok(written)
     }
@@ -218,7 +218,7 @@ impl Write for InPieces {
     }
 }
 
-impl Seek for InPieces {
+impl Seek for IncrementalSyncFile {
     fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
         self.file.seek(to)
     }

@@ -17,7 +17,7 @@ use crate::{
     failure::Failure,
     leadership::{self, Leadership},
     log::{Disk, LogStore},
-    machine::{Machine, check_agreed},
+    machine::{Machine, check_apply_version},
     network::NoOtherServers,
     options::{Options, Storage},
     propose::Proposer,
@@ -57,17 +57,17 @@ pub(crate) async fn start(options: Options) -> Result<Running, OpenError> {
 }
 
 /// Starts Raft on already opened storage.
-pub(crate) async fn run(opened: Opened, options: Options) -> Result<Running, OpenError> {
-    check_agreed(&opened.version.store, options.apply_version).map_err(OpenError::Start)?;
+pub(crate) async fn run(opened: OpenedStorage, options: Options) -> Result<Running, OpenError> {
+    check_apply_version(&opened.version.store, options.apply_version).map_err(OpenError::Start)?;
     let (failure, has_new_log) = (Failure::default(), opened.disk.is_new());
-    let started = |error: io::Error| OpenError::Start(error.to_string());
+    let start_error = |error: io::Error| OpenError::Start(error.to_string());
     let log =
-        LogStore::start(opened.disk, opened.unsnapshotted, failure.clone()).map_err(started)?;
+        LogStore::start(opened.disk, opened.unsnapshotted, failure.clone()).map_err(start_error)?;
     let machine =
         Machine::start(opened.version, opened.snapshots, failure.clone(), options.apply_version)
-            .map_err(started)?;
-    log.report_to(&options.metrics);
-    machine.report_to(&options.metrics);
+            .map_err(start_error)?;
+    log.set_metrics(&options.metrics);
+    machine.set_metrics(&options.metrics);
     let raft =
         Raft::new(opened.server, config()?, NoOtherServers, log.clone(), machine.clone()).await;
     let raft = raft.map_err(|fatal| {
@@ -77,15 +77,16 @@ pub(crate) async fn run(opened: Opened, options: Options) -> Result<Running, Ope
 
     let (sender, leadership) = watch::channel(Leadership::default());
     let applied_term = machine.publisher().applied_term();
-    let following = leadership::follow(raft.clone(), applied_term, sender, failure.clone());
-    let compacting = compaction::run(
+    let leadership_task = leadership::track(raft.clone(), applied_term, sender, failure.clone());
+    let compaction_task = compaction::run(
         raft.clone(),
         log.clone(),
         machine.clone(),
         options.snapshot_after_bytes,
         options.snapshot_retry_after,
     );
-    let tasks = vec![rt::spawn(following).abort_handle(), rt::spawn(compacting).abort_handle()];
+    let tasks =
+        vec![rt::spawn(leadership_task).abort_handle(), rt::spawn(compaction_task).abort_handle()];
 
     let proposer = Proposer::new(raft.clone(), machine.clone(), failure.clone(), &options);
     let server_address = options.server_address.clone();
@@ -101,20 +102,20 @@ pub(crate) async fn run(opened: Opened, options: Options) -> Result<Running, Ope
         has_new_log,
     };
     if lead_if_alone(&running, &options).await? {
-        let raising = agreement::raise(
+        let version_task = agreement::raise_apply_version(
             running.proposer.clone(),
             running.machine.clone(),
             running.leadership.clone(),
             options.apply_version,
             running.failure.clone(),
         );
-        running.tasks.push(rt::spawn(raising).abort_handle());
+        running.tasks.push(rt::spawn(version_task).abort_handle());
     }
     Ok(running)
 }
 
 /// An opened log and snapshots that are consistent with each other.
-pub(crate) struct Opened {
+pub(crate) struct OpenedStorage {
     disk: Disk,
     snapshots: Snapshots,
     version: Version,
@@ -122,7 +123,7 @@ pub(crate) struct Opened {
     unsnapshotted: u64,
 }
 
-impl Opened {
+impl OpenedStorage {
     /// Checks that the log and snapshots are consistent. Blocking.
     pub(crate) fn new(
         disk: Disk,
@@ -133,20 +134,20 @@ impl Opened {
         let log = disk.recover(applied)?;
         // A snapshot received from another server may briefly be ahead of the log.
         if version.servers.membership().voter_ids().eq([log.server]) {
-            disk.reaches(applied)?;
+            disk.check_covers_snapshot(applied)?;
         }
         Ok(Self { disk, snapshots, version, server: log.server, unsnapshotted: log.unsnapshotted })
     }
 }
 
 /// Opens or creates the files and checks their consistency. Blocking.
-fn open(storage: &Storage) -> Result<Opened, OpenError> {
+fn open(storage: &Storage) -> Result<OpenedStorage, OpenError> {
     let (disk, snapshots, version) = match storage {
         Storage::Memory => (Disk::in_memory()?, Snapshots::in_memory(), Version::default()),
         Storage::Directory(data) => {
             let directory = data.join("raft");
-            make_directory(&directory)?;
-            refuse_foreign(&directory)?;
+            create_directory(&directory)?;
+            reject_foreign_data(&directory)?;
             // Opened first, because this locks the directory.
             let disk = Disk::open(&directory.join("raft.db"))?;
             let (snapshots, version) = Snapshots::open(&directory)?;
@@ -161,18 +162,18 @@ fn open(storage: &Storage) -> Result<Opened, OpenError> {
             (disk, snapshots, version)
         }
     };
-    Opened::new(disk, snapshots, version)
+    OpenedStorage::new(disk, snapshots, version)
 }
 
 /// Creates an owner-only directory, because the store contains secrets.
-fn make_directory(directory: &Path) -> Result<(), OpenError> {
-    let made = DirBuilder::new().recursive(true).mode(0o700).create(directory);
-    made.map_err(|source| OpenError::Io { action: "create", path: directory.into(), source })
+fn create_directory(directory: &Path) -> Result<(), OpenError> {
+    let created = DirBuilder::new().recursive(true).mode(0o700).create(directory);
+    created.map_err(|source| OpenError::Io { action: "create", path: directory.into(), source })
 }
 
 /// Rejects a directory with another program's Raft files, where a new cluster would silently
 /// replace the expected one.
-fn refuse_foreign(directory: &Path) -> Result<(), OpenError> {
+fn reject_foreign_data(directory: &Path) -> Result<(), OpenError> {
     let failed = |source| OpenError::Io { action: "list", path: directory.into(), source };
     // Consul servers write `peers.info` with every log backend, and their log may also be named
     // `raft.db`.
@@ -222,24 +223,24 @@ async fn lead_if_alone(
     Running { raft, failure, .. }: &Running,
     options: &Options,
 ) -> Result<bool, OpenError> {
-    let ended = |error: &dyn std::fmt::Display| OpenError::Start(error.to_string());
+    let start_error = |error: &dyn std::fmt::Display| OpenError::Start(error.to_string());
     let server = *raft.node_id();
     let voters = raft.with_raft_state(|state| {
         let membership = &state.membership_state;
         membership.effective().voter_ids().collect::<Vec<u64>>()
     });
-    let voters = voters.await.map_err(|fatal| ended(&fatal))?;
+    let voters = voters.await.map_err(|fatal| start_error(&fatal))?;
     let is_new = voters.is_empty() && options.bootstrap;
     if is_new {
         let node = BasicNode::new(&options.server_address);
         tokio::select! {
-            made = raft.initialize(BTreeMap::from([(server, node)])) => made.map_err(|error| ended(&error))?,
-            reason = failure.refuses() => return Err(OpenError::Start(reason.to_string())),
+            created = raft.initialize(BTreeMap::from([(server, node)])) => created.map_err(|error| start_error(&error))?,
+            reason = failure.wait_for_rejection() => return Err(OpenError::Start(reason.to_string())),
         }
     }
     let is_alone = is_new || voters == [server];
     if is_alone {
-        raft.trigger().elect(false).await.map_err(|fatal| ended(&fatal))?;
+        raft.trigger().elect(false).await.map_err(|fatal| start_error(&fatal))?;
     }
     Ok(is_alone)
 }

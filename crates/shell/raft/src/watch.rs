@@ -27,20 +27,20 @@ pub struct Watchers {
 
 #[derive(Default)]
 struct Inner {
-    tables: Mutex<BTreeMap<TableId, Watched>>,
+    tables: Mutex<BTreeMap<TableId, TableWatches>>,
     next_id: AtomicU64,
 }
 
 /// Watched rows and prefixes of one table. A row change costs one lookup in `rows` and one per
 /// distinct prefix *length*, regardless of the number of registrations.
 #[derive(Default)]
-struct Watched {
-    rows: HashMap<Box<[u8]>, Waiting>,
-    prefixes: BTreeMap<usize, HashMap<Box<[u8]>, Waiting>>,
+struct TableWatches {
+    rows: HashMap<Box<[u8]>, Waiters>,
+    prefixes: BTreeMap<usize, HashMap<Box<[u8]>, Waiters>>,
 }
 
 /// The registrations on one key, by id.
-type Waiting = BTreeMap<u64, Arc<Signal>>;
+type Waiters = BTreeMap<u64, Arc<Signal>>;
 
 #[derive(Default)]
 struct Signal {
@@ -80,7 +80,7 @@ impl Watchers {
     /// is published.
     pub fn fire(&self, touched: &[Touched]) {
         let mut tables = self.lock();
-        let mut woken: Vec<Waiting> = Vec::new();
+        let mut woken: Vec<Waiters> = Vec::new();
         for Touched { table, key } in touched {
             if let Some(watched) = tables.get_mut(table) {
                 watched.take(key.bytes(), &mut woken);
@@ -102,34 +102,34 @@ impl Watchers {
 
     /// Returns the number of distinct watched rows and ranges.
     pub fn watched_keys(&self) -> usize {
-        let count = |watched: &Watched| {
+        let count = |watched: &TableWatches| {
             watched.rows.len() + watched.prefixes.values().map(HashMap::len).sum::<usize>()
         };
         self.lock().values().map(count).sum()
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<TableId, Watched>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<TableId, TableWatches>> {
         self.inner.tables.lock()
     }
 
-    fn forget(&self, id: u64, dependencies: &[Dependency]) {
+    fn unregister(&self, id: u64, dependencies: &[Dependency]) {
         let mut tables = self.lock();
         for dependency in dependencies {
             if let Some(watched) = tables.get_mut(&dependency.table) {
-                watched.forget(id, dependency);
+                watched.unregister(id, dependency);
             }
         }
     }
 }
 
-impl Watched {
+impl TableWatches {
     /// Removes the registrations that a change of `key` fires, since each fires only once.
-    fn take(&mut self, key: &[u8], woken: &mut Vec<Waiting>) {
+    fn take(&mut self, key: &[u8], woken: &mut Vec<Waiters>) {
         woken.extend(self.rows.remove(key));
         let mut emptied = false;
         for (length, ranges) in self.prefixes.range_mut(..=key.len()) {
-            if let Some(waiting) = key.get(..*length).and_then(|prefix| ranges.remove(prefix)) {
-                woken.push(waiting);
+            if let Some(waiters) = key.get(..*length).and_then(|prefix| ranges.remove(prefix)) {
+                woken.push(waiters);
                 emptied |= ranges.is_empty();
             }
         }
@@ -138,12 +138,12 @@ impl Watched {
         }
     }
 
-    fn forget(&mut self, id: u64, dependency: &Dependency) {
+    fn unregister(&mut self, id: u64, dependency: &Dependency) {
         let key = dependency.key.bytes();
         if dependency.exact {
-            forget_in(&mut self.rows, id, key);
+            unregister_key(&mut self.rows, id, key);
         } else if let Some(ranges) = self.prefixes.get_mut(&key.len()) {
-            forget_in(ranges, id, key);
+            unregister_key(ranges, id, key);
             if ranges.is_empty() {
                 self.prefixes.remove(&key.len());
             }
@@ -151,16 +151,16 @@ impl Watched {
     }
 }
 
-fn forget_in(keys: &mut HashMap<Box<[u8]>, Waiting>, id: u64, key: &[u8]) {
-    if let Some(waiting) = keys.get_mut(key) {
-        waiting.remove(&id);
-        if waiting.is_empty() {
+fn unregister_key(keys: &mut HashMap<Box<[u8]>, Waiters>, id: u64, key: &[u8]) {
+    if let Some(waiters) = keys.get_mut(key) {
+        waiters.remove(&id);
+        if waiters.is_empty() {
             keys.remove(key);
         }
     }
 }
 
-fn wake(woken: impl IntoIterator<Item = Waiting>) {
+fn wake(woken: impl IntoIterator<Item = Waiters>) {
     for signal in woken.into_iter().flat_map(BTreeMap::into_values) {
         signal.fire();
     }
@@ -202,7 +202,7 @@ impl Registration {
 
 impl Drop for Registration {
     fn drop(&mut self) {
-        self.watchers.forget(self.id, &self.dependencies);
+        self.watchers.unregister(self.id, &self.dependencies);
     }
 }
 

@@ -21,7 +21,7 @@ mod resolver;
 mod rule_cache;
 mod tokens;
 
-use crate::{RpcError, replica::uuid_of};
+use crate::{RpcError, replica::uuid_from_request};
 use model::{Str, acl::is_uuid};
 use state::RequestId;
 
@@ -36,13 +36,13 @@ pub use tokens::{BootstrapAcl, SetToken};
 
 /// Returns the object's ID and `true` if the object is new. A new ID is derived from the request
 /// ID, so that a retry finds the object that it created.
-fn drawn(id: &Str, request: RequestId, refusal: &str) -> Result<(Str, bool), RpcError> {
+fn resolve_id(id: &Str, request: RequestId, message: &str) -> Result<(Str, bool), RpcError> {
     if id.is_empty() {
-        return Ok((uuid_of(request), true));
+        return Ok((uuid_from_request(request), true));
     }
     if is_uuid(id) {
         Ok((id.clone(), false))
     } else {
-        Err(RpcError::InvalidRequest(refusal.to_owned()))
+        Err(RpcError::InvalidRequest(message.to_owned()))
     }
 }

@@ -5,7 +5,7 @@ use state::{Command, TableId, query};
 use crate::{replica::Replica, tasks::Term};
 
 /// Runs until this server loses leadership.
-pub(crate) async fn keep_autopilot(replica: &Replica, term: &Term) {
+pub(crate) async fn maintain_autopilot_config(replica: &Replica, term: &Term) {
     let mut changes = replica.consensus().subscribe_to(&[TableId::Autopilot]);
     loop {
         let has_failed = !write_autopilot(replica).await;

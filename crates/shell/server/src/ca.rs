@@ -23,37 +23,41 @@ use state::{Command, RequestId, TableId};
 use uuid::Uuid;
 
 use crate::{RpcError, replica::Replica, tasks::Term};
-use rotation::{changed, with_advice};
-use signing_limiter::Pace;
+use rotation::{updated_ca, with_advice};
+use signing_limiter::SigningLimiter;
 
 pub use leaf::{SignLeaf, SignedLeaf};
 pub use rotation::SetCa;
 
 /// Interval between renewal checks. Polling is needed because renewal follows the wall clock, which
 /// can jump after a suspend or an adjustment.
-const LOOK: Duration = Duration::from_secs(60);
+const RENEWAL_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// Remaining validity of the active root below which a warning is logged, in nanoseconds.
-const LAST_DAYS: i64 = 30 * 86_400 * 1_000_000_000;
+const ROOT_EXPIRY_WARNING_NANOS: i64 = 30 * 86_400 * 1_000_000_000;
 
 /// The Connect CA of this cluster, and the certificate that this server presents to peers.
 #[derive(Debug)]
 pub(crate) struct CaManager {
     replica: Replica,
     certificate: Arc<PeeringCertificate>,
-    signing: Pace,
+    signing: SigningLimiter,
 }
 
 impl CaManager {
     pub(crate) fn new(replica: Replica) -> Self {
-        Self { certificate: Arc::new(PeeringCertificate::new()), signing: Pace::default(), replica }
+        Self {
+            certificate: Arc::new(PeeringCertificate::new()),
+            signing: SigningLimiter::default(),
+            replica,
+        }
     }
 
     /// Creates the CA root if there is none, then issues this server's certificate.
     pub(crate) async fn initialise_ca(&self) -> Result<(), RpcError> {
         match self.replica.store().ca_state() {
-            Some(ca) => self.warn_of_another_key(&ca),
+            Some(ca) => self.warn_on_key_mismatch(&ca),
             None => {
-                let ca = self.first_ca().await?;
+                let ca = self.generate_ca().await?;
                 let root = ca.active().map(|root| root.id.clone()).unwrap_or_default();
                 self.replica.command(Command::CaInitialise(ca)).await?;
                 tracing::info!("initialized the CA with root {root}");
@@ -62,7 +66,7 @@ impl CaManager {
         self.renew_certificate()
     }
 
-    async fn first_ca(&self) -> Result<CaState, RpcError> {
+    async fn generate_ca(&self) -> Result<CaState, RpcError> {
         let cluster_id = self.replica.options().cluster_id.clone();
         let cluster_id = cluster_id.unwrap_or_else(|| Uuid::new_v4().to_string());
         let (settings, id) = (self.replica.options().ca.clone(), cluster_id.clone());
@@ -82,7 +86,7 @@ impl CaManager {
         })
     }
 
-    fn warn_of_another_key(&self, ca: &CaState) {
+    fn warn_on_key_mismatch(&self, ca: &CaState) {
         let configured = self.replica.options().ca.private_key.as_ref();
         let is_other = |key| ca.active().is_some_and(|root| !pki::is_key_of(key, root));
         if configured.is_some_and(is_other) {
@@ -102,7 +106,9 @@ impl CaManager {
         let active =
             ca.active().ok_or_else(|| RpcError::Internal("no CA root is active".into()))?;
         let now = rt::unix_millis();
-        if active.not_after.0.saturating_sub(Timestamp::from_millis(now).0) < LAST_DAYS {
+        if active.not_after.0.saturating_sub(Timestamp::from_millis(now).0)
+            < ROOT_EXPIRY_WARNING_NANOS
+        {
             tracing::warn!(
                 until = %active.not_after,
                 "the CA root expires soon, and with it every certificate that it signed: rotate \
@@ -123,62 +129,65 @@ impl CaManager {
 
     /// Leader task: renews the server certificate before it expires and after a rotation, and
     /// prunes old roots.
-    pub(crate) async fn keep_certificate(&self, term: &Term) {
+    pub(crate) async fn maintain_certificate(&self, term: &Term) {
         let mut changes = self.replica.consensus().subscribe_to(&[TableId::Ca]);
         loop {
             let now = rt::unix_millis();
-            let kept = match self.replica.store().ca_state() {
-                Some(ca) => self.keep_ca(&ca, now).await,
+            let result = match self.replica.store().ca_state() {
+                Some(ca) => self.maintain_ca(&ca, now).await,
                 None => Ok(()),
             };
-            if let Err(error) = &kept {
+            if let Err(error) = &result {
                 tracing::error!(%error, "failed to renew the server certificate or prune old roots; retrying");
             }
             tokio::select! {
-                goes_on = term.next_change(&mut changes, kept.is_err()) => {
-                    if !goes_on {
+                is_leader = term.next_change(&mut changes, result.is_err()) => {
+                    if !is_leader {
                         return;
                     }
                 }
-                () = rt::sleep(LOOK) => {}
+                () = rt::sleep(RENEWAL_CHECK_INTERVAL) => {}
             }
         }
     }
 
-    async fn keep_ca(&self, ca: &CaState, now: u64) -> Result<(), RpcError> {
-        let is_due = |root| self.certificate().is_due(root, now / 1_000);
+    async fn maintain_ca(&self, ca: &CaState, now: u64) -> Result<(), RpcError> {
+        let is_due = |root| self.certificate().needs_renewal(root, now / 1_000);
         if ca.active().is_some_and(is_due) {
-            if self.certificate().begins_later(now / 1_000) {
+            if self.certificate().is_not_yet_valid(now / 1_000) {
                 tracing::warn!("the clock was set back: peers get a new certificate");
             }
             self.renew_certificate()?;
         }
-        self.forget_old_roots(now).await
+        self.prune_old_roots(now).await
     }
 
     /// Removes the roots that no certificate in use can need any more.
-    async fn forget_old_roots(&self, now: u64) -> Result<(), RpcError> {
+    async fn prune_old_roots(&self, now: u64) -> Result<(), RpcError> {
         let store = self.replica.store();
         let Some(ca) = store.ca_state() else { return Ok(()) };
-        let kept = without_old_roots(&ca, Timestamp::from_millis(now));
-        if kept == *ca {
+        let pruned = without_old_roots(&ca, Timestamp::from_millis(now));
+        if pruned == *ca {
             return Ok(());
         }
-        let command = Command::CaReplace { ca: kept, index: store.ca_index() };
+        let command = Command::CaReplace { ca: pruned, index: store.ca_index() };
         self.replica.command(command).await.map(drop)
     }
 
     /// Returns the CA, waiting up to `hold` for a new cluster's leader to initialize it.
-    pub(crate) async fn ca_soon(&self) -> Result<Arc<CaState>, RpcError> {
+    pub(crate) async fn wait_for_ca(&self) -> Result<Arc<CaState>, RpcError> {
         let mut changes = self.replica.consensus().subscribe_to(&[TableId::Ca]);
-        let made = async {
+        let initialized = async {
             while self.replica.store().ca_state().is_none() && changes.next().await.is_some() {}
         };
         if self.replica.options().connect {
-            drop(rt::timeout_at(rt::now() + self.replica.options().hold, made).await);
+            drop(
+                rt::timeout_at(rt::now() + self.replica.options().rpc_hold_timeout, initialized)
+                    .await,
+            );
         }
-        let none = || RpcError::Unavailable("CA has not finished initializing".into());
-        self.replica.store().ca_state().ok_or_else(none)
+        let not_initialized = || RpcError::Unavailable("CA has not finished initializing".into());
+        self.replica.store().ca_state().ok_or_else(not_initialized)
     }
 
     /// Updates the CA configuration, rotating the root if required. The old root cross-signs the
@@ -186,19 +195,19 @@ impl CaManager {
     ///
     /// # Errors
     /// Fails without changing anything if the new root cannot be created or cross-signed.
-    pub(crate) async fn set_ca(&self, request: RequestId, wanted: SetCa) -> Result<(), RpcError> {
-        self.replica.ready_soon().await?;
-        if self.replica.has_done(request)? {
+    pub(crate) async fn set_ca(&self, request: RequestId, params: SetCa) -> Result<(), RpcError> {
+        self.replica.wait_ready().await?;
+        if self.replica.is_applied(request)? {
             return Ok(());
         }
-        self.ca_soon().await?;
+        self.wait_for_ca().await?;
         let store = self.replica.store();
         let (ca, index) = (store.ca_state(), store.ca_index());
         let ca = ca.ok_or_else(|| RpcError::Conflict("the CA was removed meanwhile".into()))?;
-        let is_stale = wanted.index.is_some_and(|expected| expected != index);
+        let is_stale = params.index.is_some_and(|expected| expected != index);
         let now = rt::unix_millis();
         // Key generation can take seconds, so it runs on a blocking thread.
-        let changed = rt::blocking(move || changed(&ca, wanted, now)).await;
+        let changed = rt::blocking(move || updated_ca(&ca, params, now)).await;
         let Some(ca) = changed.map_err(|error| RpcError::internal(&error))?? else { return Ok(()) };
         // Checked only now: if the CA is as requested already, a repeated request succeeds though
         // its index is outdated.
@@ -227,13 +236,13 @@ impl CaManager {
     /// # Errors
     /// Fails if the CSR is malformed or for another cluster, or if the signing rate limit is
     /// exceeded.
-    pub(crate) async fn sign_leaf(&self, wanted: SignLeaf) -> Result<SignedLeaf, RpcError> {
+    pub(crate) async fn sign_leaf(&self, params: SignLeaf) -> Result<SignedLeaf, RpcError> {
         let invalid = |error: &dyn std::fmt::Display| RpcError::InvalidRequest(error.to_string());
-        let request = ServiceRequest::read(&wanted.csr_pem).map_err(|error| invalid(&error))?;
-        self.replica.ready_soon().await?;
-        let ca = self.ca_soon().await?;
+        let request = ServiceRequest::read(&params.csr_pem).map_err(|error| invalid(&error))?;
+        self.replica.wait_ready().await?;
+        let ca = self.wait_for_ca().await?;
         let index = self.replica.store().index();
-        let _turn = self.signing.turn(ca.settings().signing_limit()).await?;
+        let _permit = self.signing.acquire(ca.settings().signing_limit()).await?;
         let (datacenter, now) =
             (self.replica.options().datacenter.clone(), rt::unix_millis() / 1_000);
         // RSA signing is slow, so it runs on a blocking thread.
@@ -269,11 +278,11 @@ fn leaf_ttl(ca: &CaState) -> Duration {
 
 /// Returns the CA without the roots that were retired more than two leaf lifetimes ago.
 fn without_old_roots(ca: &CaState, now: Timestamp) -> CaState {
-    let mut kept = ca.clone();
+    let mut pruned = ca.clone();
     let overlap = ca.settings().overlap();
-    kept.retired.retain(|_, since| now.0.saturating_sub(since.0) <= overlap.0);
-    kept.roots.retain(|root| root.active || kept.retired.contains_key(&root.id));
-    kept
+    pruned.retired.retain(|_, since| now.0.saturating_sub(since.0) <= overlap.0);
+    pruned.roots.retain(|root| root.active || pruned.retired.contains_key(&root.id));
+    pruned
 }
 
 #[cfg(test)]
@@ -302,8 +311,8 @@ mod tests {
         let ca = rotated();
         let after = |hours: u64| without_old_roots(&ca, Timestamp::from_millis(hours * 3_600_000));
         assert_eq!(after(144), ca);
-        let kept = after(145);
-        assert_eq!(kept.roots, ca.roots[1..]);
-        assert!(kept.retired.is_empty());
+        let pruned = after(145);
+        assert_eq!(pruned.roots, ca.roots[1..]);
+        assert!(pruned.retired.is_empty());
     }
 }

@@ -16,12 +16,12 @@ use std::sync::{Arc, LazyLock};
 
 use model::{
     Caller, Tenancy, Timestamp, TxnError, TxnOperation,
-    acl::{Access, Required, Resource, Right},
+    acl::{Access, Permission, Required, Resource},
 };
 use raft::rt;
 use state::{
-    Accepted, Command, Executed, Execution, Refusal, Store, Usage,
-    query::{KeyListPolicy, NoQuery, Query, StoreQuery},
+    Accepted, ApplyError, Command, Executed, Execution, Store, Usage,
+    query::{KeyListPolicy, Query, QueryLookupError, StoreQuery},
 };
 
 use crate::{
@@ -39,7 +39,7 @@ use crate::{
 
 pub use transact::Transacted;
 
-static NO_ROWS: LazyLock<Store> = LazyLock::new(Store::default);
+static EMPTY_STORE: LazyLock<Store> = LazyLock::new(Store::default);
 
 /// A handle for authorized requests to the cluster. Clones share the backend.
 #[derive(Clone, Debug)]
@@ -89,7 +89,7 @@ impl ClusterClient {
     ///
     /// # Errors
     /// [`RpcError::TokenNotFound`] or [`RpcError::PermissionDenied`] if the caller is not
-    /// authorized. [`RpcError::NoLeader`] after [`crate::ServerOptions::hold`], unless the read is
+    /// authorized. [`RpcError::NoLeader`] after [`crate::ServerOptions::rpc_hold_timeout`], unless the read is
     /// [`crate::Consistency::Stale`].
     pub fn query<Q: RpcQuery>(
         &self,
@@ -135,12 +135,12 @@ impl ClusterClient {
     ) -> Result<Q::Rows, RpcError> {
         let required = query.required_permissions(KeyListPolicy::Disabled);
         if !self.has_access_control() {
-            permit_all(caller, &required)?;
+            check_caller_kind(caller, &required)?;
             return Ok(self.local.queries.read_stale(query, None));
         }
         let identity = self.identify(caller)?;
         identity.permit(caller, &required)?;
-        Ok(self.local.queries.read_stale(query, identity.rights()))
+        Ok(self.local.queries.read_stale(query, identity.authorizer()))
     }
 
     /// Executes a prepared query against the local store; see [`Self::query_stale`].
@@ -151,10 +151,10 @@ impl ClusterClient {
         &self,
         caller: &Caller,
         execution: &Execution,
-    ) -> Result<Result<Executed, NoQuery>, RpcError> {
+    ) -> Result<Result<Executed, QueryLookupError>, RpcError> {
         let stored_token = self.token_override(execution);
         let identity = self.identify(stored_token.as_ref().unwrap_or(caller))?;
-        Ok(self.local.queries.read_stale(execution, identity.rights()))
+        Ok(self.local.queries.read_stale(execution, identity.authorizer()))
     }
 
     /// Authorizes and commits a command. The change is durable on return.
@@ -164,12 +164,12 @@ impl ClusterClient {
     /// the store rejects the command, or another variant if the commit fails.
     pub async fn command(&self, caller: &Caller, command: Command) -> Result<Accepted, RpcError> {
         // Required permissions depend on stored rows, which may be stale until the leader is ready.
-        self.local.replica.ready_soon().await?;
+        self.local.replica.wait_ready().await?;
         if self.has_access_control() {
             self.require(caller, &command.requires(&self.local.replica.store()))?;
         } else {
             // Agent-only and server-only restrictions do not depend on rows.
-            permit_all(caller, &command.requires(&NO_ROWS))?;
+            check_caller_kind(caller, &command.requires(&EMPTY_STORE))?;
         }
         gateway_certificate::check(&command)?;
         self.local.replica.commit(rt::request_id(), command).await
@@ -186,11 +186,15 @@ impl ClusterClient {
     ) -> Result<O::Outcome, RpcError> {
         let operation = operation.into();
         // Required permissions depend on stored rows, which may be stale until the leader is ready.
-        self.local.replica.ready_soon().await?;
+        self.local.replica.wait_ready().await?;
         self.require(caller, &operation.requires(&self.local.replica.store()))?;
         let outcome = self.local.operations.operate(rt::request_id(), operation).await?;
-        let mismatch =
-            || RpcError::Internal("the leader returned the result of another operation; please report this bug".into());
+        let mismatch = || {
+            RpcError::Internal(
+                "the leader returned the result of another operation; please report this bug"
+                    .into(),
+            )
+        };
         O::outcome(outcome).ok_or_else(mismatch)
     }
 
@@ -222,8 +226,8 @@ impl ClusterClient {
     /// # Errors
     /// [`RpcError::PermissionDenied`] without `operator:read`.
     pub fn configuration(&self, caller: &Caller) -> Result<ClusterStatus, RpcError> {
-        let right = Right::to_all(Resource::Operator, Access::Read, &Tenancy::default());
-        self.require(caller, &right)?;
+        let permission = Permission::unnamed(Resource::Operator, Access::Read, &Tenancy::default());
+        self.require(caller, &permission)?;
         Ok(self.status())
     }
 
@@ -232,9 +236,9 @@ impl ClusterClient {
     /// # Errors
     /// [`RpcError::PermissionDenied`] without `operator:read`, or [`RpcError::NoLeader`].
     pub async fn health(&self, caller: &Caller) -> Result<Vec<ServerHealth>, RpcError> {
-        let right = Right::to_all(Resource::Operator, Access::Read, &Tenancy::default());
-        self.require(caller, &right)?;
-        self.local.replica.ready_soon().await?;
+        let permission = Permission::unnamed(Resource::Operator, Access::Read, &Tenancy::default());
+        self.require(caller, &permission)?;
+        self.local.replica.wait_ready().await?;
         Ok(self.local.status.health())
     }
 
@@ -253,7 +257,7 @@ impl ClusterClient {
     ///
     /// # Errors
     /// Fails if the partition does not exist or is being deleted.
-    pub fn require_partition(&self, partition: &str) -> Result<(), Refusal> {
+    pub fn require_partition(&self, partition: &str) -> Result<(), ApplyError> {
         self.local.replica.store().require_partition(partition)
     }
 
@@ -268,9 +272,9 @@ impl ClusterClient {
     /// Waits until there is a leader that has applied every write that was acknowledged before.
     ///
     /// # Errors
-    /// [`RpcError::NoLeader`] after [`crate::ServerOptions::hold`].
+    /// [`RpcError::NoLeader`] after [`crate::ServerOptions::rpc_hold_timeout`].
     pub async fn ready(&self) -> Result<(), RpcError> {
-        self.local.replica.ready_soon().await
+        self.local.replica.wait_ready().await
     }
 
     /// Runs a transaction atomically. The inner error lists the operations that failed.
@@ -295,12 +299,12 @@ impl ClusterClient {
     pub async fn save_archive(
         &self,
         caller: &Caller,
-        wanted: SaveArchive,
+        params: SaveArchive,
     ) -> Result<SavedArchive, RpcError> {
-        if !wanted.is_stale {
-            self.local.replica.ready_soon().await?;
+        if !params.is_stale {
+            self.local.replica.wait_ready().await?;
         }
-        self.permit_archives(caller)?;
+        self.authorize_snapshot(caller)?;
         self.local.saver.save_archive().await
     }
 
@@ -309,8 +313,8 @@ impl ClusterClient {
     /// # Errors
     /// [`RpcError::PermissionDenied`] without `acl:write`, and [`RpcError::NoLeader`].
     pub async fn begin_restore(&self, caller: &Caller) -> Result<ArchiveUpload, RpcError> {
-        self.local.replica.ready_soon().await?;
-        self.permit_archives(caller)?;
+        self.local.replica.wait_ready().await?;
+        self.authorize_snapshot(caller)?;
         Ok(self.local.restorer.begin_upload().await)
     }
 
@@ -324,18 +328,21 @@ impl ClusterClient {
         &self,
         caller: &Caller,
         upload: ArchiveUpload,
-        wanted: RestoreArchive,
+        params: RestoreArchive,
     ) -> Result<Vec<String>, RpcError> {
-        self.local.replica.ready_soon().await?;
+        self.local.replica.wait_ready().await?;
         // An upload can take long, and the restore before it may have replaced all tokens.
-        self.permit_archives(caller)?;
-        rt::Uncancelled::new(Arc::clone(&self.local.restorer).restore_archive(upload, wanted)).await
+        self.authorize_snapshot(caller)?;
+        rt::Uncancelled::new(Arc::clone(&self.local.restorer).restore_archive(upload, params)).await
     }
 
     /// Requires `acl:write`, because an archive contains every secret and a restore can inject any
     /// token.
-    fn permit_archives(&self, caller: &Caller) -> Result<(), RpcError> {
-        self.require(caller, &Right::to_all(Resource::Acl, Access::Write, &Tenancy::default()))
+    fn authorize_snapshot(&self, caller: &Caller) -> Result<(), RpcError> {
+        self.require(
+            caller,
+            &Permission::unnamed(Resource::Acl, Access::Write, &Tenancy::default()),
+        )
     }
 
     fn token_override(&self, query: &impl Query) -> Option<Caller> {
@@ -373,13 +380,14 @@ impl ClusterClient {
         query: &dyn AccessRules,
     ) -> Result<Option<Arc<Identity>>, RpcError> {
         if !self.has_access_control() {
-            return permit_all(caller, &query.permissions(KeyListPolicy::Disabled)).map(|()| None);
+            return check_caller_kind(caller, &query.permissions(KeyListPolicy::Disabled))
+                .map(|()| None);
         }
         // Public data, such as the CA roots, is returned even for an unknown token.
         if !query.needs_filtering() && query.permissions(self.key_list()) == Required::Nothing {
             return Ok(None);
         }
-        Ok(Some(self.authorize(caller, query)?).filter(|identity| identity.rights().is_some()))
+        Ok(Some(self.authorize(caller, query)?).filter(|identity| identity.authorizer().is_some()))
     }
 
     /// Waits for a change of the result or of the caller's permissions.
@@ -453,7 +461,7 @@ impl<Q: Query> AccessRules for Q {
 }
 
 /// Enforces only the agent-only and server-only restrictions, for use when ACLs are disabled.
-fn permit_all(caller: &Caller, required: &Required) -> Result<(), RpcError> {
+fn check_caller_kind(caller: &Caller, required: &Required) -> Result<(), RpcError> {
     let checked = required.check(caller, &|_| true);
-    checked.map_err(|lack| RpcError::PermissionDenied(lack.refusal("")))
+    checked.map_err(|missing| RpcError::PermissionDenied(missing.message("")))
 }

@@ -3,7 +3,7 @@
 use state::{AclCommand, Command};
 
 /// Returns the metric name; `None` for commands that Consul does not time.
-pub(crate) const fn name_of(command: &Command) -> Option<&'static str> {
+pub(crate) const fn metric_name(command: &Command) -> Option<&'static str> {
     Some(match command {
         Command::KvPut { .. }
         | Command::KvDelete { .. }
@@ -17,12 +17,12 @@ pub(crate) const fn name_of(command: &Command) -> Option<&'static str> {
         Command::ConfigPut { .. } => "config_entry.apply",
         Command::ConfigDelete { .. } => "config_entry.delete",
         Command::ReapTombstones { .. } => "leader.reapTombstones",
-        Command::Acl(command) => return of_acl(command),
+        Command::Acl(command) => return acl_metric_name(command),
         _ => return None,
     })
 }
 
-const fn of_acl(command: &AclCommand) -> Option<&'static str> {
+const fn acl_metric_name(command: &AclCommand) -> Option<&'static str> {
     Some(match command {
         AclCommand::PolicyPut { .. } => "acl.policy.upsert",
         AclCommand::PolicyDelete { .. } => "acl.policy.delete",

@@ -8,7 +8,7 @@ use std::fmt::Display;
 
 use raft::{NotReady, ProposeError};
 use serde::{Deserialize, Serialize};
-use state::Refusal;
+use state::ApplyError;
 
 /// A request that failed, or whose outcome is unknown.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
@@ -36,7 +36,7 @@ pub enum RpcError {
     InvalidRequest(String),
     /// The state store rejected the command and changed nothing.
     #[error(transparent)]
-    Rejected(#[from] Refusal),
+    Rejected(#[from] ApplyError),
     /// A concurrent write interfered. Read the current state before trying again.
     #[error("{0}")]
     Conflict(String),
@@ -125,7 +125,7 @@ impl From<NotReady> for RpcError {
 
 #[cfg(test)]
 mod tests {
-    use state::AclRefusal;
+    use state::AclApplyError;
 
     use super::*;
 
@@ -138,9 +138,9 @@ mod tests {
             RpcError::TokenNotFound { is_bootstrapped: false },
             RpcError::PermissionDenied(message()),
             RpcError::InvalidRequest(message()),
-            RpcError::Rejected(Refusal::MarkedForDeletion),
-            RpcError::Rejected(Refusal::Acl(AclRefusal::Bootstrapped(7))),
-            RpcError::Rejected(Refusal::Txn(vec![model::TxnError::new(1, "message")])),
+            RpcError::Rejected(ApplyError::MarkedForDeletion),
+            RpcError::Rejected(ApplyError::Acl(AclApplyError::Bootstrapped(7))),
+            RpcError::Rejected(ApplyError::Txn(vec![model::TxnError::new(1, "message")])),
             RpcError::Conflict(message()),
             RpcError::TooLarge(message()),
             RpcError::RateLimited(message()),

@@ -26,9 +26,9 @@ use self::proxy::ChooseProxy;
 pub(crate) use self::retry::Retry;
 
 /// Timeout of one attempt, including redirects.
-const PATIENCE: Duration = Duration::from_secs(15);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 /// Maximum size of a response body, in bytes.
-const LONGEST: usize = 1 << 20;
+const MAX_RESPONSE_BYTES: usize = 1 << 20;
 /// Maximum number of redirects that one request follows.
 const MAX_REDIRECTS: usize = 10;
 
@@ -58,13 +58,13 @@ pub(crate) struct Fetch<'f> {
 }
 
 /// A complete response.
-pub(crate) struct Fetched {
+pub(crate) struct FetchResponse {
     pub(crate) status: StatusCode,
     pub(crate) headers: HeaderMap,
     pub(crate) body: Bytes,
 }
 
-impl Fetched {
+impl FetchResponse {
     /// Returns `true` if `Content-Type` is this media type, ignoring parameters.
     pub(crate) fn is_of_type(&self, media_type: &str) -> bool {
         let value = self.headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
@@ -74,7 +74,7 @@ impl Fetched {
 }
 
 /// Formats a URL for errors and logs, without user, password and query, which may hold secrets.
-pub(crate) fn shown_url(url: &str) -> String {
+pub(crate) fn redacted_url(url: &str) -> String {
     let url = url.split(['?', '#']).next().unwrap_or_default();
     let Some((scheme, rest)) = url.split_once("://") else { return model::escaped(url) };
     let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
@@ -91,12 +91,12 @@ impl<'f> Fetch<'f> {
     ///
     /// # Errors
     /// The reason why the last attempt got no response.
-    pub(crate) async fn send(&self, retry: Retry) -> Result<Fetched, String> {
+    pub(crate) async fn send(&self, retry: Retry) -> Result<FetchResponse, String> {
         let (start, mut retries) = (rt::now(), 0);
         loop {
-            let attempt = Box::pin(self.follow(&proxy::of_environment));
-            let outcome = rt::timeout_at(rt::now() + PATIENCE, attempt).await;
-            let timed_out = |_| Err(format!("no answer within {} s", PATIENCE.as_secs()));
+            let attempt = Box::pin(self.follow(&proxy::from_environment));
+            let outcome = rt::timeout_at(rt::now() + REQUEST_TIMEOUT, attempt).await;
+            let timed_out = |_| Err(format!("no answer within {} s", REQUEST_TIMEOUT.as_secs()));
             let outcome = outcome.unwrap_or_else(timed_out);
             let Some(delay) = retry.delay(retries, rt::now() - start, outcome.as_ref().ok()) else {
                 return outcome;
@@ -108,7 +108,7 @@ impl<'f> Fetch<'f> {
 
     /// One attempt. Only GET follows redirects, so signed requests and tokens in a body go nowhere
     /// else.
-    async fn follow(&self, proxy_for: ChooseProxy<'_>) -> Result<Fetched, String> {
+    async fn follow(&self, proxy_for: ChooseProxy<'_>) -> Result<FetchResponse, String> {
         let (mut url, mut headers) = (self.url.to_owned(), self.headers.clone());
         for _ in 0..=MAX_REDIRECTS {
             let response = self.exchange(&url, &headers, proxy_for).await?;
@@ -128,7 +128,7 @@ impl<'f> Fetch<'f> {
         url: &str,
         headers: &[(String, String)],
         proxy_for: ChooseProxy<'_>,
-    ) -> Result<Fetched, String> {
+    ) -> Result<FetchResponse, String> {
         let uri: Uri = url.parse().map_err(|_| "invalid URL".to_owned())?;
         let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
         let is_tls = match uri.scheme_str() {
@@ -145,13 +145,13 @@ impl<'f> Fetch<'f> {
             Some(proxy) => proxy::connect(proxy).await?,
         };
         if !is_tls {
-            return talk(TokioIo::new(stream), request).await;
+            return round_trip(TokioIo::new(stream), request).await;
         }
-        let machine = || rustls_native_certs::load_native_certs().certs;
-        let config = pki::https_client(self.ca, machine).map_err(|error| error.to_string())?;
+        let system_roots = || rustls_native_certs::load_native_certs().certs;
+        let config = pki::https_client(self.ca, system_roots).map_err(|error| error.to_string())?;
         let name = ServerName::try_from(host.to_owned()).map_err(|error| error.to_string())?;
         let stream = TlsConnector::from(config).connect(name, stream).await;
-        talk(TokioIo::new(stream.map_err(|error| error.to_string())?), request).await
+        round_trip(TokioIo::new(stream.map_err(|error| error.to_string())?), request).await
     }
 
     /// `proxy` is set if a proxy reads the request itself instead of tunnelling it.
@@ -165,19 +165,20 @@ impl<'f> Fetch<'f> {
         let host = uri.authority().map_or("", |authority| authority.as_str());
         let host = host.rsplit_once('@').map_or(host, |(_, host)| host);
         let target = if proxy.is_some() { format!("http://{host}{path}") } else { path.to_owned() };
-        let given =
-            |wanted: &str| headers.iter().find(|(name, _)| name.eq_ignore_ascii_case(wanted));
+        let find_header = |header_name: &str| {
+            headers.iter().find(|(name, _)| name.eq_ignore_ascii_case(header_name))
+        };
         // A signed request names the host that it was signed for.
-        let host = given("host").map_or(host, |(_, host)| host);
+        let host = find_header("host").map_or(host, |(_, host)| host);
         let mut request = Request::builder().method(&self.method).uri(target).header(HOST, host);
-        if given("user-agent").is_none() {
+        if find_header("user-agent").is_none() {
             request = request.header(USER_AGENT, PRODUCT);
         }
         if let Some(credentials) = proxy.and_then(Intercept::basic_auth) {
             request = request.header(PROXY_AUTHORIZATION, credentials);
         }
         for (name, value) in headers {
-            if !CONNECTION_HEADERS.iter().any(|own| name.eq_ignore_ascii_case(own)) {
+            if !CONNECTION_HEADERS.iter().any(|reserved| name.eq_ignore_ascii_case(reserved)) {
                 let invalid = |_| format!("invalid value for header {name}");
                 let header: HeaderName = name.parse().map_err(|_| "invalid header name")?;
                 request = request.header(header, HeaderValue::from_str(value).map_err(invalid)?);
@@ -187,7 +188,7 @@ impl<'f> Fetch<'f> {
     }
 }
 
-async fn talk<S>(stream: S, request: Request<Full<Bytes>>) -> Result<Fetched, String>
+async fn round_trip<S>(stream: S, request: Request<Full<Bytes>>) -> Result<FetchResponse, String>
 where
     S: Read + Write + Unpin + Send,
 {
@@ -196,9 +197,9 @@ where
     // Moving the sender into the future drops it on completion, which closes the connection.
     let exchange = async move {
         let (head, body) = sender.send_request(request).await.map_err(text)?.into_parts();
-        let body = Limited::new(body, LONGEST).collect().await;
+        let body = Limited::new(body, MAX_RESPONSE_BYTES).collect().await;
         let body = body.map_err(|error| format!("failed to read the response body: {error}"))?;
-        Ok(Fetched { status: head.status, headers: head.headers, body: body.to_bytes() })
+        Ok(FetchResponse { status: head.status, headers: head.headers, body: body.to_bytes() })
     };
     tokio::join!(exchange, connection).0
 }

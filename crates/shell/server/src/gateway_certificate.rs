@@ -3,21 +3,21 @@
 
 use model::ConfigEntry;
 use pki::{OperatorChain, OperatorError};
-use state::{Command, Refusal};
+use state::{ApplyError, Command};
 
 /// Rejects an `inline-certificate` entry that a gateway could not use. All other commands pass.
 ///
 /// # Errors
 /// The reason, in Consul's wording where there is one.
-pub(crate) fn check(command: &Command) -> Result<(), Refusal> {
+pub(crate) fn check(command: &Command) -> Result<(), ApplyError> {
     let Command::ConfigPut { entry: ConfigEntry::InlineCertificate(entry), .. } = command else {
         return Ok(());
     };
     let chain = OperatorChain::from_pem(entry.certificate.as_bytes());
     let pair = chain.and_then(|chain| chain.with_key(entry.private_key.expose().as_bytes()));
     pair.map(drop).map_err(|error| {
-        Refusal::ConfigEntry(match error {
-            OperatorError::Certificate(why) => format!("failed to parse certificate: {why}"),
+        ApplyError::ConfigEntry(match error {
+            OperatorError::Certificate(reason) => format!("failed to parse certificate: {reason}"),
             OperatorError::Mismatch => "tls: private key does not match public key".to_owned(),
             other => other.to_string(),
         })

@@ -42,7 +42,7 @@ impl InitialState {
     }
 
     /// Makes one attempt; the leader's tasks retry what fails. Returns the result of
-    /// [`Self::settle`].
+    /// [`Self::register_and_init_ca`].
     pub(crate) async fn write_initial_state(&self) -> bool {
         if self.replica.options().acl.enabled
             && let Err(error) = write_builtin_acl(&self.replica).await
@@ -50,9 +50,9 @@ impl InitialState {
             tracing::warn!(%error, "failed to write the built-in ACL policies and tokens; retrying");
         }
         write_autopilot(&self.replica).await;
-        let is_settled = self.settle().await;
+        let succeeded = self.register_and_init_ca().await;
         self.initialised.cancel();
-        is_settled
+        succeeded
     }
 
     fn has_initial_state(&self) -> bool {
@@ -70,7 +70,7 @@ impl InitialState {
     }
 
     /// Registers this server and initializes the CA. Returns `true` if both succeed.
-    pub(crate) async fn settle(&self) -> bool {
+    pub(crate) async fn register_and_init_ca(&self) -> bool {
         // Register first: once roots exist, a client may generate a peering token, which contains
         // this server's registered address.
         let registered = self.membership.register_self().await;

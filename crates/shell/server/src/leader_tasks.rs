@@ -20,16 +20,16 @@ use std::sync::Arc;
 use raft::rt;
 
 use crate::{
-    acl::maintenance::keep_acl,
+    acl::maintenance::maintain_acls,
     archives::SnapshotRestorer,
-    autopilot::keep_autopilot,
+    autopilot::maintain_autopilot_config,
     ca::CaManager,
     initial_state::InitialState,
     membership::Membership,
     peers::PeeringManager,
     replica::Replica,
     sessions::SessionManager,
-    tasks::{RETRY, Tasks, Term},
+    tasks::{RETRY_INTERVAL, Tasks, Term},
 };
 use acl_warnings::log_acl_warnings;
 use awaited_nodes::expire_awaited_nodes;
@@ -59,11 +59,11 @@ impl LeaderTasks {
     async fn follow_leadership(self: Arc<Self>) {
         let mut leadership = self.replica.consensus().leadership();
         loop {
-            let leads = leadership.borrow_and_update().is_leader;
+            let is_leader = leadership.borrow_and_update().is_leader;
             let (term, _end_of_term) = Term::begin(&self.tasks);
-            if leads && self.replica.ready_soon().await.is_ok() {
+            if is_leader && self.replica.wait_ready().await.is_ok() {
                 tracing::info!("cluster leadership acquired");
-                self.replica.leads_from_now();
+                self.replica.record_election();
                 self.lead(&term).await;
             }
             tokio::select! {
@@ -77,13 +77,20 @@ impl LeaderTasks {
         if !self.initial_state.write_initial_state().await {
             let (initial_state, term) = (Arc::clone(&self.initial_state), term.clone());
             self.tasks.spawn(async move {
-                while term.sleep(RETRY).await && !initial_state.settle().await {}
+                while term.sleep(RETRY_INTERVAL).await
+                    && !initial_state.register_and_init_ca().await
+                {}
             });
         }
-        self.peerings.warn_of_unset_peering();
-        self.run(term, |this, _| async move { this.restorer.forget_broken_restore().await });
-        self.run(term, |this, term| async move { keep_autopilot(&this.replica, &term).await });
-        self.run(term, |this, term| async move { this.membership.keep_registered(&term).await });
+        self.peerings.warn_if_implicitly_enabled();
+        self.run(term, |this, _| async move { this.restorer.clean_up_interrupted_restore().await });
+        self.run(term, |this, term| async move {
+            maintain_autopilot_config(&this.replica, &term).await
+        });
+        self.run(
+            term,
+            |this, term| async move { this.membership.maintain_registration(&term).await },
+        );
         self.run(term, |this, term| async move { this.sessions.expire_sessions(&term).await });
         self.run(
             term,
@@ -91,10 +98,10 @@ impl LeaderTasks {
         );
         self.run(term, |this, term| async move { this.peerings.reconcile(&term).await });
         if self.replica.options().connect {
-            self.run(term, |this, term| async move { this.ca.keep_certificate(&term).await });
+            self.run(term, |this, term| async move { this.ca.maintain_certificate(&term).await });
         }
         if self.replica.options().acl.enabled {
-            self.run(term, |this, term| async move { keep_acl(&this.replica, &term).await });
+            self.run(term, |this, term| async move { maintain_acls(&this.replica, &term).await });
             self.run(term, |this, _| async move { log_acl_warnings(&this.replica).await });
         }
         self.run(term, |this, _| async move { log_chain_warnings(&this.replica).await });
@@ -105,7 +112,7 @@ impl LeaderTasks {
         );
         self.run(
             term,
-            |this, term| async move { this.membership.keep_node_in_partition(&term).await },
+            |this, term| async move { this.membership.maintain_partition_node(&term).await },
         );
     }
 
@@ -119,7 +126,7 @@ impl LeaderTasks {
         self.tasks.spawn(async move {
             while rt::spawn(task(Arc::clone(&this), term.clone())).await.is_err() {
                 tracing::error!("a leader task panicked; restarting it. This is a bug");
-                if !term.sleep(RETRY).await {
+                if !term.sleep(RETRY_INTERVAL).await {
                     return;
                 }
             }

@@ -14,7 +14,7 @@ use state::{Command, TableId, query};
 use crate::{RpcError, replica::Replica, tasks::Term};
 
 /// Interval between checks that the server is still registered.
-const EVERY: Duration = Duration::from_secs(60);
+const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Keeps this server's node, service and health check in the catalog.
 #[derive(Clone, Debug)]
@@ -28,7 +28,7 @@ impl Membership {
     }
 
     pub(crate) async fn register_self(&self) -> Result<(), RpcError> {
-        self.replica.command(Command::Register(self.own_registration())).await?;
+        self.replica.command(Command::Register(self.local_registration())).await?;
         self.remove_former_names(Scope::default()).await
     }
 
@@ -36,7 +36,7 @@ impl Membership {
     /// itself, but not one that was applied before the upgrade to this release was complete.
     async fn remove_former_names(&self, scope: Scope) -> Result<(), RpcError> {
         let former =
-            state::node_ids::other_nodes_with_id(&self.replica.store(), &scope, &self.own_node());
+            state::node_ids::other_nodes_with_id(&self.replica.store(), &scope, &self.local_node());
         for node in former {
             tracing::info!(node = %node.node, "deregistering a former name of this node");
             let deregistration = Deregistration {
@@ -59,21 +59,21 @@ impl Membership {
     }
 
     /// Returns this server's catalog registration.
-    pub(crate) fn own_registration(&self) -> Registration {
+    pub(crate) fn local_registration(&self) -> Registration {
         Registration {
             scope: Scope::default(),
-            node: self.own_node(),
+            node: self.local_node(),
             skip_node_update: false,
-            service: Some(self.own_service()),
-            checks: vec![self.own_check()],
+            service: Some(self.consul_service()),
+            checks: vec![self.serf_health_check()],
         }
     }
 
     /// Re-registers the server if it is removed from the catalog. Otherwise peering tokens would
     /// have no address.
-    pub(crate) async fn keep_registered(&self, term: &Term) {
+    pub(crate) async fn maintain_registration(&self, term: &Term) {
         self.warn_of_duplicate_node_ids();
-        while term.sleep(EVERY).await {
+        while term.sleep(CHECK_INTERVAL).await {
             if !self.is_registered()
                 && let Err(error) = self.register_self().await
             {
@@ -100,7 +100,7 @@ impl Membership {
 
     /// Leader task: registers the node in the agent's non-default partition whenever that partition
     /// is created.
-    pub(crate) async fn keep_node_in_partition(&self, term: &Term) {
+    pub(crate) async fn maintain_partition_node(&self, term: &Term) {
         let partition = &self.replica.options().partition;
         if **partition == *DEFAULT {
             return;
@@ -124,17 +124,17 @@ impl Membership {
         self.replica
             .command(Command::Register(Registration {
                 scope: Scope::local(partition),
-                node: self.own_node(),
+                node: self.local_node(),
                 skip_node_update: false,
                 service: None,
-                checks: vec![self.own_check()],
+                checks: vec![self.serf_health_check()],
             }))
             .await?;
         self.remove_former_names(Scope::local(partition)).await
     }
 
     /// Returns this server's catalog node.
-    pub(crate) fn own_node(&self) -> Node {
+    pub(crate) fn local_node(&self) -> Node {
         let options = self.replica.options();
         let mut meta = options.node_meta.clone();
         meta.insert("consul-network-segment".into(), "".into());
@@ -154,7 +154,7 @@ impl Membership {
         }
     }
 
-    fn own_service(&self) -> NodeService {
+    fn consul_service(&self) -> NodeService {
         let options = self.replica.options();
         let mut meta: BTreeMap<Str, Str> = [
             ("non_voter", "false"),
@@ -182,7 +182,7 @@ impl Membership {
         }
     }
 
-    fn own_check(&self) -> HealthCheck {
+    fn serf_health_check(&self) -> HealthCheck {
         HealthCheck {
             name: "Serf Health Status".into(),
             status: CheckStatus::Passing.as_str().into(),

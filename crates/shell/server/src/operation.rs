@@ -16,7 +16,7 @@ use model::{
     Session, Str, Tenancy,
     acl::{
         Access::{Read, Write},
-        Required, Resource, Right, Token,
+        Permission, Required, Resource, Token,
     },
     peering::Diagnosis,
 };
@@ -34,7 +34,7 @@ use crate::{
         PeeringManager,
         operations::{
             AskForProof, DeletePeering, Establish, ExaminePeerings, GenerateToken, GeneratedToken,
-            RetryPeering, ask_for_proof, delete_peering, establish, examine_peerings,
+            RetryPeering, ask_for_proof, delete_peering, diagnose_peerings, establish,
             generate_token, retry_peering,
         },
     },
@@ -138,17 +138,17 @@ operations! {
 impl Operation {
     /// Returns the permissions that the operation requires, given the state in `store`.
     pub fn requires(&self, store: &Store) -> Required {
-        let to_peering = |access, partition: &Str| {
-            Right::to_all(Resource::Peering, access, &Tenancy::of_partition(partition))
+        let peering_permission = |access, partition: &Str| {
+            Permission::unnamed(Resource::Peering, access, &Tenancy::of_partition(partition))
         };
         match self {
-            Self::GenerateToken(request) => to_peering(Write, &request.partition),
-            Self::Establish(request) => to_peering(Write, &request.partition),
+            Self::GenerateToken(request) => peering_permission(Write, &request.partition),
+            Self::Establish(request) => peering_permission(Write, &request.partition),
             // Read access to a peering includes the freshness of its data.
-            Self::AskForProof(request) => to_peering(Read, &request.partition),
+            Self::AskForProof(request) => peering_permission(Read, &request.partition),
             Self::ExaminePeerings(request) => request.requires(),
-            Self::RetryPeering(request) => to_peering(Write, &request.partition),
-            Self::DeletePeering(request) => to_peering(Write, &request.partition),
+            Self::RetryPeering(request) => peering_permission(Write, &request.partition),
+            Self::DeletePeering(request) => peering_permission(Write, &request.partition),
             Self::ChangeIntention(request) => request.requires(store),
             Self::CreateSession(request) => request.requires(),
             Self::RenewSession(request) => request.requires(store),
@@ -159,7 +159,7 @@ impl Operation {
             // Bootstrap succeeds only once, and a login carries its own credential.
             Self::BootstrapAcl(_) | Self::LogIn(_) | Self::BeginOidc(_) => Required::Nothing,
             Self::SetCa(_) | Self::RemoveServer(_) | Self::TransferLeadership(_) => {
-                Right::to_all(Resource::Operator, Write, &Tenancy::default())
+                Permission::unnamed(Resource::Operator, Write, &Tenancy::default())
             }
         }
     }
@@ -187,65 +187,65 @@ impl OperationRouter {
         request: RequestId,
         operation: Operation,
     ) -> BoxFuture<'_, Result<Outcome, RpcError>> {
-        Box::pin(self.outcome_of(request, operation))
+        Box::pin(self.dispatch(request, operation))
     }
 
-    async fn outcome_of(
+    async fn dispatch(
         &self,
         request: RequestId,
         operation: Operation,
     ) -> Result<Outcome, RpcError> {
         Ok(match operation {
-            Operation::GenerateToken(wanted) => {
-                Outcome::GenerateToken(generate_token(&self.peerings, request, wanted).await?)
+            Operation::GenerateToken(params) => {
+                Outcome::GenerateToken(generate_token(&self.peerings, request, params).await?)
             }
-            Operation::Establish(wanted) => {
-                Outcome::Establish(establish(&self.peerings, request, wanted).await?)
+            Operation::Establish(params) => {
+                Outcome::Establish(establish(&self.peerings, request, params).await?)
             }
-            Operation::AskForProof(wanted) => {
-                Outcome::AskForProof(ask_for_proof(&self.peerings, &wanted))
+            Operation::AskForProof(params) => {
+                Outcome::AskForProof(ask_for_proof(&self.peerings, &params))
             }
-            Operation::ExaminePeerings(wanted) => {
-                Outcome::ExaminePeerings(examine_peerings(&self.peerings, wanted).await?)
+            Operation::ExaminePeerings(params) => {
+                Outcome::ExaminePeerings(diagnose_peerings(&self.peerings, params).await?)
             }
-            Operation::RetryPeering(wanted) => {
-                Outcome::RetryPeering(retry_peering(&self.peerings, wanted).await?)
+            Operation::RetryPeering(params) => {
+                Outcome::RetryPeering(retry_peering(&self.peerings, params).await?)
             }
-            Operation::DeletePeering(wanted) => {
-                Outcome::DeletePeering(delete_peering(&self.peerings, request, wanted).await?)
+            Operation::DeletePeering(params) => {
+                Outcome::DeletePeering(delete_peering(&self.peerings, request, params).await?)
             }
-            Operation::ChangeIntention(wanted) => {
-                Outcome::ChangeIntention(change_intention(&self.replica, request, wanted).await?)
+            Operation::ChangeIntention(params) => {
+                Outcome::ChangeIntention(change_intention(&self.replica, request, params).await?)
             }
-            Operation::CreateSession(wanted) => {
-                Outcome::CreateSession(self.sessions.create_session(request, wanted).await?)
+            Operation::CreateSession(params) => {
+                Outcome::CreateSession(self.sessions.create_session(request, params).await?)
             }
-            Operation::RenewSession(wanted) => {
-                Outcome::RenewSession(self.sessions.renew_session(wanted).await?)
+            Operation::RenewSession(params) => {
+                Outcome::RenewSession(self.sessions.renew_session(params).await?)
             }
-            Operation::SetPreparedQuery(wanted) => {
-                Outcome::SetPreparedQuery(set_prepared_query(&self.replica, request, wanted).await?)
+            Operation::SetPreparedQuery(params) => {
+                Outcome::SetPreparedQuery(set_prepared_query(&self.replica, request, params).await?)
             }
-            Operation::SetCa(wanted) => Outcome::SetCa(self.ca.set_ca(request, wanted).await?),
-            Operation::SignLeaf(wanted) => Outcome::SignLeaf(self.ca.sign_leaf(wanted).await?),
-            Operation::SetAclObject(wanted) => {
-                Outcome::SetAclObject(self.acl_objects.set_acl_object(request, wanted).await?)
+            Operation::SetCa(params) => Outcome::SetCa(self.ca.set_ca(request, params).await?),
+            Operation::SignLeaf(params) => Outcome::SignLeaf(self.ca.sign_leaf(params).await?),
+            Operation::SetAclObject(params) => {
+                Outcome::SetAclObject(self.acl_objects.set_acl_object(request, params).await?)
             }
-            Operation::SetToken(wanted) => {
-                Outcome::SetToken(self.tokens.set_token(request, wanted).await?)
+            Operation::SetToken(params) => {
+                Outcome::SetToken(self.tokens.set_token(request, params).await?)
             }
-            Operation::BootstrapAcl(wanted) => {
-                Outcome::BootstrapAcl(self.tokens.bootstrap_acl(request, wanted).await?)
+            Operation::BootstrapAcl(params) => {
+                Outcome::BootstrapAcl(self.tokens.bootstrap_acl(request, params).await?)
             }
-            Operation::LogIn(wanted) => Outcome::LogIn(self.logins.log_in(request, wanted).await?),
-            Operation::BeginOidc(wanted) => {
-                Outcome::BeginOidc(self.logins.begin_oidc(wanted).await?)
+            Operation::LogIn(params) => Outcome::LogIn(self.logins.log_in(request, params).await?),
+            Operation::BeginOidc(params) => {
+                Outcome::BeginOidc(self.logins.begin_oidc(params).await?)
             }
-            Operation::RemoveServer(wanted) => {
-                Outcome::RemoveServer(remove_server(&self.status.status().servers, &wanted)?)
+            Operation::RemoveServer(params) => {
+                Outcome::RemoveServer(remove_server(&self.status.status().servers, &params)?)
             }
-            Operation::TransferLeadership(wanted) => Outcome::TransferLeadership(
-                transfer_leadership(&self.replica.options().node_id, &wanted)?,
+            Operation::TransferLeadership(params) => Outcome::TransferLeadership(
+                transfer_leadership(&self.replica.options().node_id, &params)?,
             ),
         })
     }

@@ -54,7 +54,7 @@ pub struct ServerOptions {
     pub connect: bool,
     /// `performance.rpc_hold_timeout`: how long a read, an operation or a command waits for a
     /// leader.
-    pub hold: Duration,
+    pub rpc_hold_timeout: Duration,
     /// Compatible Consul version, such as `1.22.0`. Clients parse it.
     pub version: &'static str,
     /// The agent's registry, in which the server records its own series.

@@ -51,7 +51,7 @@ use streams::{Control, Registry};
 
 pub(crate) use acceptor::PeerStreamHandler;
 pub(crate) use overlay::StreamOverlay;
-pub(crate) use streams::Seen;
+pub(crate) use streams::StreamWatch;
 
 /// The peerings of this cluster and their streams. Clones share the streams.
 #[derive(Clone, Debug)]
@@ -74,18 +74,18 @@ impl PeeringManager {
 
     /// The leader task: dials peers and cleans up after deleted peerings until the term ends.
     pub(crate) async fn reconcile(&self, term: &Term) {
-        reconcile::keep_peerings(self, term).await;
+        reconcile::reconcile_peerings(self, term).await;
     }
 
     /// Closes all streams and discards their freshness proofs. Dialers reconnect.
     pub(crate) fn reset_streams(&self) {
         for id in self.streams.running() {
-            self.streams.forget_proof(&id);
-            self.streams.tell(&id, Control::Replaced);
+            self.streams.reset_proof(&id);
+            self.streams.send_control(&id, Control::Replaced);
         }
     }
 
-    pub(crate) fn warn_of_unset_peering(&self) {
+    pub(crate) fn warn_if_implicitly_enabled(&self) {
         if self.replica.options().peering == PeeringSwitch::Unset && self.peering_enabled() {
             tracing::warn!(
                 target: "server::leader_tasks",
@@ -156,7 +156,7 @@ impl PeeringManager {
             partition,
             peer_name,
             connect: options.connect,
-            held_back: held_back(),
+            suspended: is_export_paused(),
             server_addresses: peering_addresses(options),
         }
     }
@@ -173,7 +173,7 @@ impl PeeringManager {
 }
 
 /// Failpoint with which tests pause replication (`peering-export=return`).
-fn held_back() -> bool {
+fn is_export_paused() -> bool {
     fail::fail_point!("peering-export", |_| true);
     false
 }

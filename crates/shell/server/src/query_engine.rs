@@ -103,9 +103,9 @@ impl QueryEngine {
     /// Returns the current, unfiltered result, shared with all readers of an equal query.
     pub(crate) fn cached<Q: Query>(&self, query: &Q) -> Arc<CachedResult<Q::Output>> {
         self.cache.get(query, || {
-            let streams = Q::READS_STREAMS.then(|| self.leader.seen());
+            let streams = Q::READS_STREAMS.then(|| self.leader.watch());
             let (value, index, registration) =
-                self.replica.watched(|reader| query.run(reader, &self.leader));
+                self.replica.read_and_watch(|reader| query.run(reader, &self.leader));
             (value, ResultWatch::new(index, registration, streams))
         })
     }
@@ -119,7 +119,7 @@ impl QueryEngine {
     ) -> Result<(), RpcError> {
         self.replica.metrics().count("rpc.query");
         if options.consistency != Consistency::Stale {
-            self.replica.ready_soon().await?;
+            self.replica.wait_ready().await?;
         }
         if options.min_index == 0 {
             return Ok(());
@@ -160,7 +160,7 @@ impl QueryEngine {
         QueryResult {
             result,
             index,
-            known_leader: self.replica.consensus().knows_leader(),
+            known_leader: self.replica.consensus().has_leader(),
             last_contact: Duration::ZERO,
             at,
             now: self.leader.now(),
@@ -201,7 +201,7 @@ impl QueryEngine {
         all: Arc<CachedResult<Q::Output>>,
         identity: &Identity,
     ) -> (Arc<CachedResult<Q::Output>>, bool) {
-        let Some(authorizer) = identity.rights().filter(|_| query.is_filtered()) else {
+        let Some(authorizer) = identity.authorizer().filter(|_| query.is_filtered()) else {
             return (all, false);
         };
         if Q::SHARES_FILTERED_RESULTS {
@@ -210,7 +210,7 @@ impl QueryEngine {
                 (all.filtered(value), is_filtered)
             });
         }
-        if all.watch().is_some_and(|watch| identity.sees_whole(watch)) {
+        if all.watch().is_some_and(|watch| identity.is_known_unfiltered(watch)) {
             return (all, false);
         }
         if !query.is_fully_visible(all.value(), authorizer) {
@@ -223,7 +223,7 @@ impl QueryEngine {
             }
         }
         if let Some(watch) = all.watch() {
-            identity.saw_whole(watch);
+            identity.mark_unfiltered(watch);
         }
         (all, false)
     }
@@ -231,8 +231,8 @@ impl QueryEngine {
     /// Runs a query with a token's permissions. Also returns whether ACLs removed anything.
     fn run_restricted<Q: Query>(&self, query: &Q, authorizer: &Authorizer) -> (Q::Output, bool) {
         let store = self.replica.store();
-        let reader = Reader::with_rights(&store, authorizer);
-        (query.run(&reader, &self.leader), reader.is_cut())
+        let reader = Reader::with_authorizer(&store, authorizer);
+        (query.run(&reader, &self.leader), reader.filtered_by_acls())
     }
 }
 

@@ -24,7 +24,7 @@ use raft::{
 };
 use state::{Accepted, Command, Dependency, Reader, Reply, RequestId, Store};
 
-use crate::{RpcError, ServerOptions, command_metrics::name_of};
+use crate::{RpcError, ServerOptions, command_metrics::metric_name};
 
 /// A handle to the local Raft node and its store. Clones share them.
 #[derive(Clone, Debug)]
@@ -38,7 +38,7 @@ struct Shared {
     consensus: Consensus,
     /// Time of this server's last election, in milliseconds on the replica's clock; 0 before the
     /// first.
-    leads_since: AtomicU64,
+    leader_since: AtomicU64,
 }
 
 impl Replica {
@@ -52,12 +52,12 @@ impl Replica {
         let mut consensus = raft::Options::new(storage, address);
         // Allow for a command's overhead, and never lower the default limit, which other commands
         // need.
-        let largest = options.max_value_bytes.saturating_add(raft::ROOM_BESIDE_VALUE);
-        consensus.max_command_bytes = consensus.max_command_bytes.max(largest);
+        let max_bytes = options.max_value_bytes.saturating_add(raft::COMMAND_OVERHEAD_BYTES);
+        consensus.max_command_bytes = consensus.max_command_bytes.max(max_bytes);
         consensus.metrics = Arc::clone(&options.metrics);
         let consensus = Consensus::open(consensus).await?;
         Ok(Self {
-            shared: Arc::new(Shared { options, consensus, leads_since: AtomicU64::default() }),
+            shared: Arc::new(Shared { options, consensus, leader_since: AtomicU64::default() }),
         })
     }
 
@@ -77,33 +77,33 @@ impl Replica {
         request: RequestId,
         command: Command,
     ) -> Result<Accepted, RpcError> {
-        self.ready_soon().await?;
+        self.wait_ready().await?;
         if command.since() > self.store().apply_version() {
-            Box::pin(self.agreed_soon(command.since())).await;
+            Box::pin(self.wait_for_apply_version(command.since())).await;
         }
-        let (name, began) = (name_of(&command), rt::now());
+        let (name, start) = (metric_name(&command), rt::now());
         // Boxed because a command is large, and this future is embedded in every caller's.
         let reply = Box::pin(self.consensus().propose(request, command)).await;
-        let took = rt::now().saturating_duration_since(began);
+        let elapsed = rt::now().saturating_duration_since(start);
         if reply.is_ok() {
             self.metrics().count("raft.apply");
-            self.metrics().measure("raft.commitTime", took);
+            self.metrics().measure("raft.commitTime", elapsed);
         }
         if let Some(name) = name {
-            self.metrics().measure(name, took);
+            self.metrics().measure(name, elapsed);
         }
         Ok(reply?.accepted()?)
     }
 
     /// Waits up to `hold` for the cluster to agree on this apply version, which a new cluster does
     /// shortly after its first election.
-    async fn agreed_soon(&self, version: u32) {
+    async fn wait_for_apply_version(&self, version: u32) {
         let mut changes = self.consensus().subscribe();
         let agreed = async {
             while self.store().apply_version() < version && changes.next().await.is_some() {}
         };
         // On a timeout the proposal fails with an error that names both versions.
-        drop(rt::timeout_at(rt::now() + self.options().hold, agreed).await);
+        drop(rt::timeout_at(rt::now() + self.options().rpc_hold_timeout, agreed).await);
     }
 
     /// Waits until this server is the leader and has applied every acknowledged write.
@@ -114,13 +114,13 @@ impl Replica {
     /// Waits until this server is the leader and has applied every acknowledged write.
     ///
     /// # Errors
-    /// [`RpcError::NoLeader`] after [`crate::ServerOptions::hold`].
-    pub(crate) async fn ready_soon(&self) -> Result<(), RpcError> {
+    /// [`RpcError::NoLeader`] after [`crate::ServerOptions::rpc_hold_timeout`].
+    pub(crate) async fn wait_ready(&self) -> Result<(), RpcError> {
         if self.consensus().is_ready() {
             return Ok(());
         }
         // Boxed so that its memory is freed before the long wait for rows.
-        Box::pin(self.ready(rt::now() + self.options().hold)).await
+        Box::pin(self.ready(rt::now() + self.options().rpc_hold_timeout)).await
     }
 
     /// Returns the latest published version of the store.
@@ -154,17 +154,19 @@ impl Replica {
     }
 
     /// Records that this server has just been elected leader.
-    pub(crate) fn leads_from_now(&self) {
+    pub(crate) fn record_election(&self) {
         self.metrics().count("raft.state.candidate");
         self.metrics().count("raft.state.leader");
-        self.shared.leads_since.store(self.clock().millis(), Ordering::Relaxed);
+        self.shared.leader_since.store(self.clock().millis(), Ordering::Relaxed);
     }
 
     /// Returns the time of this server's last election.
-    pub(crate) fn leads_since(&self) -> Timestamp {
-        match self.shared.leads_since.load(Ordering::Relaxed) {
+    pub(crate) fn leader_since(&self) -> Timestamp {
+        match self.shared.leader_since.load(Ordering::Relaxed) {
             0 => Timestamp(0),
-            since => Timestamp::from_millis(since.saturating_add_signed(self.clock().behind())),
+            since => {
+                Timestamp::from_millis(since.saturating_add_signed(self.clock().wall_offset()))
+            }
         }
     }
 
@@ -172,7 +174,7 @@ impl Replica {
     ///
     /// # Errors
     /// The store's error, if it rejected the command.
-    pub(crate) fn has_done(&self, request: RequestId) -> Result<bool, RpcError> {
+    pub(crate) fn is_applied(&self, request: RequestId) -> Result<bool, RpcError> {
         match self.store().reply_to(request).cloned().map(Reply::accepted) {
             None => Ok(false),
             Some(accepted) => Ok(accepted?.is_done()),
@@ -184,36 +186,39 @@ impl Replica {
     /// To catch a change between the read and the registration, it reads again if the store has
     /// changed. If the second read touches other rows, the registration is returned already fired,
     /// because retrying until the store is stable might never end on a busy server.
-    pub(crate) fn watched<T>(&self, read: impl Fn(&Reader<'_>) -> T) -> (T, u64, Registration) {
+    pub(crate) fn read_and_watch<T>(
+        &self,
+        read: impl Fn(&Reader<'_>) -> T,
+    ) -> (T, u64, Registration) {
         let store = self.store();
-        let (found, index, dependencies) = tracked(&store, &read);
+        let (value, index, dependencies) = read_tracked(&store, &read);
         let registration = self.consensus().watchers().register(&dependencies);
         let newest = self.store();
         if Arc::ptr_eq(&store, &newest) {
-            return (found, index, registration);
+            return (value, index, registration);
         }
-        drop(found);
-        let (found, index, read_now) = tracked(&newest, &read);
-        if read_now != dependencies {
+        drop(value);
+        let (value, index, new_dependencies) = read_tracked(&newest, &read);
+        if new_dependencies != dependencies {
             registration.fire();
         }
-        (found, index, registration)
+        (value, index, registration)
     }
 }
 
 /// Runs `read` and returns its value, index and dependencies.
-pub(crate) fn tracked<T>(
+pub(crate) fn read_tracked<T>(
     store: &Store,
     read: impl Fn(&Reader<'_>) -> T,
 ) -> (T, u64, Vec<Dependency>) {
     let reader = Reader::new(store);
-    let found = read(&reader);
+    let value = read(&reader);
     let (index, dependencies) = reader.finish();
-    (found, index, dependencies)
+    (value, index, dependencies)
 }
 
 /// Derives a version 4 UUID from a request ID.
-pub(crate) fn uuid_of(RequestId(high, low): RequestId) -> Str {
+pub(crate) fn uuid_from_request(RequestId(high, low): RequestId) -> Str {
     let bytes = ((u128::from(high) << 64) | u128::from(low)).to_be_bytes();
     uuid::Builder::from_random_bytes(bytes).into_uuid().to_string().into()
 }

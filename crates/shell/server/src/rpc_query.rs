@@ -128,7 +128,7 @@ rpc_queries! {
     NamespaceGet: query::NamespaceGet,
     NamespaceList: query::NamespaceList,
     PreparedQueryExecute: state::Execution,
-    ProxyPlan: mesh::Question,
+    ProxyPlan: mesh::PlanQuery,
     ServiceCallers: mesh::CallersQuery,
     MergedServiceInstances: query::MergeCentralConfig<state::ServiceQuery>,
     MergedIngressInstances: query::MergeCentralConfig<query::IngressInstances>,

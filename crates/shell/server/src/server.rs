@@ -139,8 +139,8 @@ impl Server {
     }
 
     /// Returns this server's catalog node.
-    pub fn own_node(&self) -> Node {
-        self.membership.own_node()
+    pub fn local_node(&self) -> Node {
+        self.membership.local_node()
     }
 
     /// Returns the latest published version of the store.
@@ -156,9 +156,9 @@ impl Server {
     /// Waits until this server leads and has applied every acknowledged write.
     ///
     /// # Errors
-    /// [`RpcError::NoLeader`] after [`ServerOptions::hold`].
-    pub async fn ready_soon(&self) -> Result<(), RpcError> {
-        self.replica.ready_soon().await
+    /// [`RpcError::NoLeader`] after [`ServerOptions::rpc_hold_timeout`].
+    pub async fn wait_ready(&self) -> Result<(), RpcError> {
+        self.replica.wait_ready().await
     }
 
     /// Waits until the first leader has written the initial state, or has logged why it could not.
@@ -167,8 +167,8 @@ impl Server {
     }
 
     /// The number of sessions with a running TTL timer.
-    pub fn sessions_with_an_end(&self) -> usize {
-        self.sessions.sessions_with_an_end()
+    pub fn ttl_session_count(&self) -> usize {
+        self.sessions.ttl_session_count()
     }
 
     /// The number of blocking queries that are waiting for a change.
@@ -182,7 +182,7 @@ impl Server {
     }
 
     /// The current shared result of a query, without ACL checks.
-    pub fn newest<Q: Query>(&self, query: &Q) -> Arc<CachedResult<Q::Output>> {
+    pub fn cached_result<Q: Query>(&self, query: &Q) -> Arc<CachedResult<Q::Output>> {
         self.queries.cached(query)
     }
 

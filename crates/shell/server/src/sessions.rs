@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use model::{
     Session, Str, Tenancy,
-    acl::{Access::Write, Required, Resource, Right},
+    acl::{Access::Write, Permission, Required, Resource},
 };
 use raft::{Change, rt};
 use serde::{Deserialize, Serialize};
@@ -20,14 +20,14 @@ use state::{Command, RequestId, Store, TableId};
 
 use crate::{
     RpcError,
-    replica::{Replica, uuid_of},
-    tasks::{RETRY, Term},
+    replica::{Replica, uuid_from_request},
+    tasks::{RETRY_INTERVAL, Term},
 };
 use timers::SessionTimers;
 
 /// Maximum number of sessions expired by one command, so that a mass expiry does not block other
 /// writes.
-const BATCH: usize = 64;
+const EXPIRY_BATCH_SIZE: usize = 64;
 
 /// A request to create a session. Its ID and indexes are ignored.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -43,7 +43,7 @@ pub struct RenewSession {
 impl CreateSession {
     pub(crate) fn requires(&self) -> Required {
         let Self(session) = self;
-        Right::to(Resource::Session, Write, &session.tenancy(), &session.node)
+        Permission::named(Resource::Session, Write, &session.tenancy(), &session.node)
     }
 }
 
@@ -51,7 +51,7 @@ impl RenewSession {
     /// Requires `session:write` on the session's node, or nothing if the session does not exist.
     pub(crate) fn requires(&self, store: &Store) -> Required {
         store.session(&self.tenancy, &self.id).map_or(Required::Nothing, |session| {
-            Right::to(Resource::Session, Write, &self.tenancy, &session.node)
+            Permission::named(Resource::Session, Write, &self.tenancy, &session.node)
         })
     }
 }
@@ -75,16 +75,16 @@ impl SessionManager {
     pub(crate) async fn create_session(
         &self,
         request: RequestId,
-        CreateSession(wanted): CreateSession,
+        CreateSession(params): CreateSession,
     ) -> Result<Str, RpcError> {
         let invalid = |text: String| RpcError::InvalidRequest(text);
-        if wanted.node.is_empty() {
+        if params.node.is_empty() {
             return Err(invalid("Must provide Node".into()));
         }
-        let shortest = self.replica.options().session_ttl_min;
-        wanted.check_ttl(shortest).map_err(|error| invalid(error.to_string()))?;
-        let id = uuid_of(request);
-        let session = Session { id: id.clone(), ..wanted };
+        let min_ttl = self.replica.options().session_ttl_min;
+        params.check_ttl(min_ttl).map_err(|error| invalid(error.to_string()))?;
+        let id = uuid_from_request(request);
+        let session = Session { id: id.clone(), ..params };
         let key = Store::session_key(&session.tenancy(), &id);
         self.replica.commit(request, Command::SessionCreate(session.clone())).await?;
         self.timers.renew(&key, &session, rt::now());
@@ -99,13 +99,13 @@ impl SessionManager {
         &self,
         RenewSession { tenancy, id }: RenewSession,
     ) -> Result<Option<Arc<Session>>, RpcError> {
-        let began = rt::now();
-        self.replica.ready_soon().await?;
+        let start = rt::now();
+        self.replica.wait_ready().await?;
         let key = Store::session_key(&tenancy, &id);
         let session = self.replica.store().session_at(&key).cloned();
         let now = rt::now();
         let renewed = session.filter(|session| self.timers.renew(&key, session, now));
-        self.replica.metrics().measure("session.renew", now.saturating_duration_since(began));
+        self.replica.metrics().measure("session.renew", now.saturating_duration_since(start));
         Ok(renewed)
     }
 
@@ -114,11 +114,11 @@ impl SessionManager {
         let mut changes = self.replica.consensus().subscribe_to(&[TableId::Sessions]);
         self.timers.restart(&self.replica.store(), rt::now());
         loop {
-            let next = self.timers.next();
+            let next = self.timers.next_deadline();
             tokio::select! {
                 change = changes.next() => match change {
                     Some(Change::Batch(batch)) => {
-                        self.timers.follow(&batch.store, &batch.touched, rt::now());
+                        self.timers.apply_changes(&batch.store, &batch.touched, rt::now());
                     }
                     Some(Change::Rescan) => {
                         self.timers.rescan(&self.replica.store(), rt::now());
@@ -126,27 +126,27 @@ impl SessionManager {
                     None => return,
                 },
                 () = rt::sleep_until(next.unwrap_or_else(rt::now)), if next.is_some() => {
-                    self.end_overdue_sessions().await;
+                    self.expire_overdue_sessions().await;
                 }
                 () = term.ended() => return,
             }
         }
     }
 
-    async fn end_overdue_sessions(&self) {
-        let over = self.timers.take_over(BATCH, rt::now());
+    async fn expire_overdue_sessions(&self) {
+        let expired = self.timers.take_expired(EXPIRY_BATCH_SIZE, rt::now());
         let store = self.replica.store();
-        let sessions: Vec<(Tenancy, Str)> = over
+        let sessions: Vec<(Tenancy, Str)> = expired
             .iter()
             .filter_map(|key| store.session_at(key))
             .map(|session| (session.tenancy(), session.id.clone()))
             .collect();
         let (count, first) = (sessions.len(), sessions.first().map(|(_, id)| id.clone()));
-        let ended = match first {
+        let result = match first {
             Some(_) => self.replica.command(Command::SessionsExpire { sessions }).await.map(drop),
             None => Ok(()),
         };
-        let again = match ended {
+        let retry_at = match result {
             Ok(()) => {
                 if let Some(first) = first {
                     tracing::info!(count, %first, "sessions expired without renewal");
@@ -155,14 +155,14 @@ impl SessionManager {
             }
             Err(error) => {
                 tracing::warn!(%error, "failed to expire sessions; retrying");
-                Some(rt::now() + RETRY)
+                Some(rt::now() + RETRY_INTERVAL)
             }
         };
-        self.timers.ended(&over, again);
+        self.timers.finish_expiry(&expired, retry_at);
     }
 
     /// Returns the number of sessions with a running TTL timer.
-    pub(crate) fn sessions_with_an_end(&self) -> usize {
+    pub(crate) fn ttl_session_count(&self) -> usize {
         self.timers.count()
     }
 }

@@ -79,7 +79,7 @@ impl StatusReporter {
             .consensus()
             .leader_address()
             .filter(|_| self.initial_state.is_initialised());
-        let own = ServerStatus {
+        let local = ServerStatus {
             id: options.node_id.clone(),
             node: options.node_name.clone(),
             address: options.server_address(),
@@ -88,7 +88,7 @@ impl StatusReporter {
         };
         ClusterStatus {
             leader,
-            servers: vec![own],
+            servers: vec![local],
             peering: self.peerings.peering_enabled(),
             index: store.index(),
         }
@@ -97,7 +97,7 @@ impl StatusReporter {
     /// Returns the health of all servers. The sole server is healthy while it is the leader.
     pub(crate) fn health(&self) -> Vec<ServerHealth> {
         let status = self.status();
-        let (meta, stable_since) = (self.membership.own_node().meta, self.replica.leads_since());
+        let (meta, stable_since) = (self.membership.local_node().meta, self.replica.leader_since());
         let last_term = self.replica.consensus().leadership().borrow().term;
         let health = |server: ServerStatus| ServerHealth {
             is_healthy: server.is_leader,

@@ -9,7 +9,7 @@ use tokio_util::{
 };
 
 /// Delay before a failed leader task retries, unless a change wakes it earlier.
-pub(crate) const RETRY: Duration = Duration::from_secs(15);
+pub(crate) const RETRY_INTERVAL: Duration = Duration::from_secs(15);
 
 /// The background tasks of a server, and the signal that stops them. Clones share both.
 #[derive(Clone, Debug, Default)]
@@ -68,10 +68,10 @@ impl Term {
         }
     }
 
-    /// Sleeps for `span`. Returns false if the term ends first.
-    pub(crate) async fn sleep(&self, span: Duration) -> bool {
+    /// Sleeps for `duration`. Returns false if the term ends first.
+    pub(crate) async fn sleep(&self, duration: Duration) -> bool {
         tokio::select! {
-            () = rt::sleep(span) => true,
+            () = rt::sleep(duration) => true,
             () = self.ended() => false,
         }
     }
@@ -79,10 +79,10 @@ impl Term {
     /// Waits for the next change or, if the task `has_failed`, at most for the retry interval.
     /// Returns false if the term ends first.
     pub(crate) async fn next_change(&self, changes: &mut Subscription, has_failed: bool) -> bool {
-        let again = rt::now() + RETRY;
+        let retry_at = rt::now() + RETRY_INTERVAL;
         tokio::select! {
             change = changes.next() => change.is_some(),
-            () = rt::sleep_until(again), if has_failed => true,
+            () = rt::sleep_until(retry_at), if has_failed => true,
             () = self.ended() => false,
         }
     }

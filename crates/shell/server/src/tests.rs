@@ -20,7 +20,7 @@ const ROOT: &str = "7a1c0de0-0000-4000-8000-000000000001";
 /// One hour, in milliseconds.
 const HOUR: i64 = 3_600_000;
 /// Nanoseconds in a millisecond.
-const NANOS: i64 = 1_000_000;
+const NANOS_PER_MILLI: i64 = 1_000_000;
 
 fn options(data_dir: Option<&Path>) -> ServerOptions {
     ServerOptions {
@@ -41,7 +41,7 @@ fn options(data_dir: Option<&Path>) -> ServerOptions {
         cluster_id: None,
         ca: CaSettings::default(),
         autopilot: Default::default(),
-        hold: Duration::from_secs(30),
+        rpc_hold_timeout: Duration::from_secs(30),
         acl: AclSettings {
             enabled: true,
             default_policy: DefaultPolicy::Deny,
@@ -61,17 +61,17 @@ async fn started(data_dir: Option<&Path>) -> Server {
     server
 }
 
-async fn until(what: &str, is_true: impl Fn() -> bool) {
+async fn wait_until(description: &str, condition: impl Fn() -> bool) {
     let deadline = rt::now() + Duration::from_secs(60);
-    while !is_true() {
-        assert!(rt::now() < deadline, "{what}");
+    while !condition() {
+        assert!(rt::now() < deadline, "{description}");
         rt::yield_now().await;
     }
 }
 
-async fn pass(span: Duration) {
+async fn advance_time(duration: Duration) {
     tokio::time::pause();
-    tokio::time::advance(span).await;
+    tokio::time::advance(duration).await;
     tokio::time::resume();
 }
 
@@ -98,11 +98,11 @@ fn is_now(time: Timestamp) -> bool {
 async fn token(server: &Server, millis: i64) -> Token {
     let mut token = Token::new(&Tenancy::default(), "".into(), Secret::default());
     token.expiration_time = Some(from_now(millis));
-    let wanted = SetToken::Create { token, ttl: 0 };
-    Token::clone(&server.cluster().operate(&Caller::Server, wanted).await.unwrap())
+    let params = SetToken::Create { token, ttl: 0 };
+    Token::clone(&server.cluster().operate(&Caller::Server, params).await.unwrap())
 }
 
-fn works(server: &Server, token: &Token) -> bool {
+fn is_valid(server: &Server, token: &Token) -> bool {
     server.cluster().identify(&Caller::Client(Some(token.secret_id.clone()))).is_ok()
 }
 
@@ -120,7 +120,7 @@ fn assert_usable(server: &Server) {
 #[tokio::test]
 async fn reports_leader_only_after_initial_state() {
     let server = Server::open(options(None)).await.unwrap();
-    until("a leader is named", || server.cluster().status().leader.is_some()).await;
+    wait_until("a leader is named", || server.cluster().status().leader.is_some()).await;
     assert_usable(&server);
     server.shutdown().await;
 }
@@ -145,13 +145,13 @@ async fn reports_leader_despite_ca_failure() {
 async fn token_expiry_follows_forward_clock_step() {
     let server = started(None).await;
     let old = token(&server, HOUR).await;
-    assert!(works(&server, &old));
+    assert!(is_valid(&server, &old));
     rt::CLOCK_ERROR.set(48 * HOUR);
-    assert!(!works(&server, &old));
+    assert!(!is_valid(&server, &old));
     let new = token(&server, HOUR).await;
-    assert!(is_now(new.create_time) && is_now(server.cluster().backend().replica.leads_since()));
-    until("the expired token is removed", || !is_stored(&server, &old)).await;
-    assert!(works(&server, &new));
+    assert!(is_now(new.create_time) && is_now(server.cluster().backend().replica.leader_since()));
+    wait_until("the expired token is removed", || !is_stored(&server, &old)).await;
+    assert!(is_valid(&server, &new));
     server.shutdown().await;
 }
 
@@ -171,7 +171,7 @@ async fn future_log_time_does_not_expire_valid_tokens() {
         .command(Command::Acl(state::AclCommand::Expire))
         .await
         .unwrap();
-    assert!(!is_stored(&server, &short) && works(&server, &long));
+    assert!(!is_stored(&server, &short) && is_valid(&server, &long));
     let update = SetToken::Update { token: long.clone(), ttl: 0 };
     server.cluster().operate(&Caller::Server, update).await.unwrap();
     server.shutdown().await;
@@ -184,7 +184,7 @@ async fn future_log_time_does_not_expire_valid_tokens() {
     }
     rt::CLOCK_ERROR.set(0);
     let server = started(Some(directory.path())).await;
-    assert!(!is_stored(&server, &short) && works(&server, &long));
+    assert!(!is_stored(&server, &short) && is_valid(&server, &long));
     server.shutdown().await;
 }
 
@@ -194,7 +194,7 @@ async fn accepts_expiration_time_after_backward_clock_step() {
     let server = started(None).await;
     rt::CLOCK_ERROR.set(0);
     let token = token(&server, HOUR).await;
-    assert!(is_now(token.create_time) && works(&server, &token));
+    assert!(is_now(token.create_time) && is_valid(&server, &token));
     server.shutdown().await;
 }
 
@@ -213,7 +213,7 @@ async fn lose_lock(server: &Server) {
 }
 
 async fn acquire(server: &Server) -> (model::Str, bool) {
-    let session = json!({"ID": "", "Node": "n", "LockDelay": 60_000 * NANOS});
+    let session = json!({"ID": "", "Node": "n", "LockDelay": 60_000 * NANOS_PER_MILLI});
     let session = CreateSession(serde_json::from_value(session).unwrap());
     let id = server.cluster().operate(&Caller::Server, session).await.unwrap();
     let reply = run(server, json!({"KvAcquire": {"entry": {"Key": "lock", "Session": id}}})).await;
@@ -227,7 +227,7 @@ async fn lock_delay_ignores_wall_clock_steps() {
     rt::CLOCK_ERROR.set(48 * HOUR);
     assert!(!acquire(&server).await.1);
     rt::CLOCK_ERROR.set(-48 * HOUR);
-    pass(Duration::from_secs(61)).await;
+    advance_time(Duration::from_secs(61)).await;
     assert!(acquire(&server).await.1);
     server.shutdown().await;
 }
@@ -249,7 +249,7 @@ async fn lock_delay_from_future_snapshot_ends_within_a_minute() {
     let upload = upload.append(&chunks.concat()).await.unwrap();
     client.finish_restore(&Caller::Server, upload, RestoreArchive::default()).await.unwrap();
     assert!(!acquire(&server).await.1);
-    pass(Duration::from_secs(61)).await;
+    advance_time(Duration::from_secs(61)).await;
     assert!(acquire(&server).await.1);
     server.shutdown().await;
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use super::{Turn, Work};
+use super::{StepContext, Workload};
 use crate::random::Random;
 use crate::soak::side::Side;
 
@@ -40,27 +40,27 @@ impl Catalog {
     }
 }
 
-impl Work for Catalog {
+impl Workload for Catalog {
     fn name(&self) -> &'static str {
         "catalog"
     }
 
-    fn rest(&self) -> Duration {
+    fn interval(&self) -> Duration {
         Duration::from_millis(40)
     }
 
-    fn step(&mut self, turn: Turn<'_>) -> Result<(), String> {
+    fn step(&mut self, context: StepContext<'_>) -> Result<(), String> {
         let (service, node) = (self.random.below(SERVICES), self.random.below(NODES));
         let name = format!("flap-node-{node}");
-        let gone = match self.random.below(200) {
+        let deregistration = match self.random.below(200) {
             0 => json!({ "Node": name }),
             1..90 => json!({ "Node": name, "ServiceID": format!("flap-{service}-{node}") }),
-            _ => return turn.written(self.register(service, node)),
+            _ => return context.count_write(self.register(service, node)),
         };
-        turn.written(self.side.put("/v1/catalog/deregister", &gone))
+        context.count_write(self.side.put("/v1/catalog/deregister", &deregistration))
     }
 
-    fn clear(&mut self) -> Result<(), String> {
+    fn clean_up(&mut self) -> Result<(), String> {
         (0..NODES).try_for_each(|node| {
             self.side.put("/v1/catalog/deregister", &json!({ "Node": format!("flap-node-{node}") }))
         })

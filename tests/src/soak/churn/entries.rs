@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use super::{Turn, Work, catalog};
+use super::{StepContext, Workload, catalog};
 use crate::http;
 use crate::random::Random;
 use crate::soak::side::{BASE, Side};
@@ -12,12 +12,12 @@ use crate::soak::side::{BASE, Side};
 const INTENTIONS: u64 = 20;
 
 #[derive(Debug)]
-pub(in crate::soak) struct Entries {
+pub(in crate::soak) struct ConfigEntries {
     side: Side,
     random: Random,
 }
 
-impl Entries {
+impl ConfigEntries {
     pub(in crate::soak) fn new(side: &Side, seed: u64) -> Self {
         Self { side: side.clone(), random: Random::seeded(seed) }
     }
@@ -38,7 +38,7 @@ impl Entries {
         self.side.export(&services)
     }
 
-    fn intend(&mut self) -> Result<(), String> {
+    fn change_intention(&mut self) -> Result<(), String> {
         let name = format!("base-{}", self.random.below(INTENTIONS));
         let source = format!("flap-{}", self.random.below(catalog::SERVICES));
         let action = ["allow", "deny"][self.random.below(2) as usize];
@@ -56,37 +56,40 @@ impl Entries {
             1 => self.side.put(&exact, &json!({ "SourceType": "consul", "Action": action })),
             2 => {
                 // The intention may not exist, so 404 is acceptable.
-                let answer = http::request(self.side.http, "DELETE", &exact, "")?;
-                match answer.status {
+                let response = http::request(self.side.http, "DELETE", &exact, "")?;
+                match response.status {
                     200 | 404 => Ok(()),
-                    status => Err(format!("DELETE {exact}: {status} {}", answer.body.trim())),
+                    status => Err(format!("DELETE {exact}: {status} {}", response.body.trim())),
                 }
             }
-            _ => self.forget(&name),
+            _ => self.delete_intentions(&name),
         }
     }
 
-    fn forget(&self, name: &str) -> Result<(), String> {
-        self.side.ask("DELETE", &format!("/v1/config/service-intentions/{name}"), "").map(drop)
+    fn delete_intentions(&self, name: &str) -> Result<(), String> {
+        self.side
+            .request_json("DELETE", &format!("/v1/config/service-intentions/{name}"), "")
+            .map(drop)
     }
 }
 
-impl Work for Entries {
+impl Workload for ConfigEntries {
     fn name(&self) -> &'static str {
         "entries"
     }
 
-    fn rest(&self) -> Duration {
+    fn interval(&self) -> Duration {
         Duration::from_millis(400)
     }
 
-    fn step(&mut self, turn: Turn<'_>) -> Result<(), String> {
-        let outcome = if self.random.below(3) == 0 { self.export() } else { self.intend() };
-        turn.written(outcome)
+    fn step(&mut self, context: StepContext<'_>) -> Result<(), String> {
+        let outcome =
+            if self.random.below(3) == 0 { self.export() } else { self.change_intention() };
+        context.count_write(outcome)
     }
 
-    fn clear(&mut self) -> Result<(), String> {
-        (0..INTENTIONS).try_for_each(|number| self.forget(&format!("base-{number}")))?;
+    fn clean_up(&mut self) -> Result<(), String> {
+        (0..INTENTIONS).try_for_each(|number| self.delete_intentions(&format!("base-{number}")))?;
         self.side.export(&[("*".to_owned(), false)])
     }
 }

@@ -8,42 +8,42 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 
-use super::{Turn, Work};
+use super::{StepContext, Workload};
 use crate::http;
 use crate::random::Random;
 use crate::soak::side::Side;
 use crate::storm::{Content, Ledger, Loss, Table, View, check};
 
 /// Request path that lists all of the soak's keys.
-const PREFIX: &str = "/v1/kv/soak/?recurse";
+const LIST_PATH: &str = "/v1/kv/soak/?recurse";
 
 const KEYS: u64 = 200;
-const LONGEST: u64 = 20_000;
+const MAX_VALUE_LEN: u64 = 20_000;
 
 /// The KV workload. Clones share the ledger, so it can be checked after the worker stops.
 #[derive(Debug, Clone)]
 pub(in crate::soak) struct Keys {
     side: Side,
     random: Random,
-    last: u64,
+    last_write: u64,
     ledger: Arc<Mutex<Ledger>>,
 }
 
 impl Keys {
     pub(in crate::soak) fn new(side: &Side, seed: u64) -> Self {
         let (random, ledger) = (Random::seeded(seed), Arc::default());
-        Self { side: side.clone(), random, last: 0, ledger }
+        Self { side: side.clone(), random, last_write: 0, ledger }
     }
 
     /// Returns the acknowledged writes that the KV store does not reflect.
     pub(in crate::soak) fn losses(&self) -> Result<Vec<Loss>, String> {
-        let answer = http::request(self.side.http, "GET", PREFIX, "")?;
-        let held = match answer.status {
-            200 => held(&answer.json()).ok_or("unexpected shape of KV response")?,
+        let response = http::request(self.side.http, "GET", LIST_PATH, "")?;
+        let contents = match response.status {
+            200 => contents(&response.json()).ok_or("unexpected shape of KV response")?,
             404 => BTreeMap::new(),
-            status => return Err(format!("GET {PREFIX}: {status} {}", answer.body.trim())),
+            status => return Err(format!("GET {LIST_PATH}: {status} {}", response.body.trim())),
         };
-        Ok(check(&[&self.ledger()], &View { source: PREFIX, table: Table::Keys, held }))
+        Ok(check(&[&self.ledger()], &View { source: LIST_PATH, table: Table::Keys, contents }))
     }
 
     fn ledger(&self) -> MutexGuard<'_, Ledger> {
@@ -51,35 +51,39 @@ impl Keys {
     }
 }
 
-impl Work for Keys {
+impl Workload for Keys {
     fn name(&self) -> &'static str {
         "keys"
     }
 
-    fn rest(&self) -> Duration {
+    fn interval(&self) -> Duration {
         Duration::from_millis(25)
     }
 
-    fn step(&mut self, turn: Turn<'_>) -> Result<(), String> {
-        self.last += 1;
+    fn step(&mut self, context: StepContext<'_>) -> Result<(), String> {
+        self.last_write += 1;
         let name = format!("soak/{}", self.random.below(KEYS));
         let (method, content, body) = if self.random.below(4) == 0 {
             ("DELETE", Content::Absent, String::new())
         } else {
-            ("PUT", Content::Write(self.last), value(self.last, self.random.below(LONGEST)))
+            (
+                "PUT",
+                Content::Write(self.last_write),
+                value(self.last_write, self.random.below(MAX_VALUE_LEN)),
+            )
         };
         self.ledger().send(Table::Keys, &name, content);
-        let answer = http::request(self.side.http, method, &format!("/v1/kv/{name}"), &body)?;
-        if answer.status != 200 || answer.body.trim() != "true" {
-            let body = answer.body.trim();
-            return Err(format!("{method} /v1/kv/{name}: {} {body}", answer.status));
+        let response = http::request(self.side.http, method, &format!("/v1/kv/{name}"), &body)?;
+        if response.status != 200 || response.body.trim() != "true" {
+            let body = response.body.trim();
+            return Err(format!("{method} /v1/kv/{name}: {} {body}", response.status));
         }
         self.ledger().acknowledge(Table::Keys, &name, content);
-        turn.written(Ok(()))
+        context.count_write(Ok(()))
     }
 
-    fn clear(&mut self) -> Result<(), String> {
-        self.side.ask("DELETE", PREFIX, "").map(drop)
+    fn clean_up(&mut self) -> Result<(), String> {
+        self.side.request_json("DELETE", LIST_PATH, "").map(drop)
     }
 }
 
@@ -88,18 +92,18 @@ fn value(number: u64, length: u64) -> String {
     format!("{number}:{length}:{}", "v".repeat(length as usize))
 }
 
-fn held(answer: &Value) -> Option<BTreeMap<String, Content>> {
+fn contents(response: &Value) -> Option<BTreeMap<String, Content>> {
     let row = |row: &Value| {
         let bytes = STANDARD.decode(row["Value"].as_str().unwrap_or_default()).unwrap_or_default();
-        Some((row["Key"].as_str()?.to_owned(), read(&String::from_utf8_lossy(&bytes))))
+        Some((row["Key"].as_str()?.to_owned(), parse_value(&String::from_utf8_lossy(&bytes))))
     };
-    answer.as_array()?.iter().map(row).collect()
+    response.as_array()?.iter().map(row).collect()
 }
 
-fn read(text: &str) -> Content {
+fn parse_value(text: &str) -> Content {
     let mut parts = text.split(':').map_while(|part| part.parse().ok());
     match (parts.next(), parts.next()) {
-        (Some(number), Some(length)) if length < LONGEST && value(number, length) == text => {
+        (Some(number), Some(length)) if length < MAX_VALUE_LEN && value(number, length) == text => {
             Content::Write(number)
         }
         _ => Content::Damaged,
@@ -114,10 +118,10 @@ mod tests {
 
     #[test]
     fn parses_valid_values_and_detects_damaged_ones() {
-        assert_eq!(read(&value(7, 30)), Content::Write(7));
-        assert_eq!(read(&value(7, 30)[1..]), Content::Damaged);
-        assert_eq!(read("7:99999999999:v"), Content::Damaged);
-        let answer = json!([{ "Key": "soak/1", "Value": STANDARD.encode(value(3, 0)) }]);
-        assert_eq!(held(&answer).unwrap()["soak/1"], Content::Write(3));
+        assert_eq!(parse_value(&value(7, 30)), Content::Write(7));
+        assert_eq!(parse_value(&value(7, 30)[1..]), Content::Damaged);
+        assert_eq!(parse_value("7:99999999999:v"), Content::Damaged);
+        let response = json!([{ "Key": "soak/1", "Value": STANDARD.encode(value(3, 0)) }]);
+        assert_eq!(contents(&response).unwrap()["soak/1"], Content::Write(3));
     }
 }

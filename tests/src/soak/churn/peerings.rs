@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::{Turn, Work};
+use super::{StepContext, Workload};
 use crate::http;
 use crate::random::Random;
 use crate::soak::side::Side;
-use crate::soak::tally::Count;
+use crate::soak::tally::Counter;
 
 /// Maximum lifetime of the second peering.
-const LIFE: Duration = Duration::from_secs(8);
+const MAX_LIFETIME: Duration = Duration::from_secs(8);
 
 #[derive(Debug)]
 pub(in crate::soak) struct Peerings {
@@ -25,80 +25,81 @@ impl Peerings {
         Self { sides: sides.clone(), random: Random::seeded(seed) }
     }
 
-    fn below(&mut self, most: Duration) -> Duration {
-        Duration::from_millis(self.random.below(most.as_millis() as u64))
+    fn random_duration(&mut self, max: Duration) -> Duration {
+        Duration::from_millis(self.random.below(max.as_millis() as u64))
     }
 
     /// Deletes the peering on both sides, either back to back or waiting for each removal.
-    fn delete(&mut self, turn: Turn<'_>, first: usize) -> Result<(), String> {
+    fn delete(&mut self, context: StepContext<'_>, first: usize) -> Result<(), String> {
         let both_at_once = self.random.below(2) == 0;
         for side in [&self.sides[first], &self.sides[1 - first]] {
             delete(side)?;
             if !both_at_once {
-                side.see_gone(side.second)?;
+                side.wait_for_deleted(side.second_peer)?;
             }
-            turn.count(Count::Write);
+            context.count(Counter::Write);
         }
-        self.sides.iter().try_for_each(|side| side.see_gone(side.second))
+        self.sides.iter().try_for_each(|side| side.wait_for_deleted(side.second_peer))
     }
 }
 
 /// Deletes the second peering if it exists. It may already be going away after termination by the
 /// peer.
 fn delete(side: &Side) -> Result<(), String> {
-    let path = format!("/v1/peering/{}", side.second);
-    let answer = http::request(side.http, "DELETE", &path, "")?;
-    match answer.status {
+    let path = format!("/v1/peering/{}", side.second_peer);
+    let response = http::request(side.http, "DELETE", &path, "")?;
+    match response.status {
         200 | 404 => Ok(()),
-        status => Err(format!("DELETE {path}: {status} {}", answer.body.trim())),
+        status => Err(format!("DELETE {path}: {status} {}", response.body.trim())),
     }
 }
 
-impl Work for Peerings {
+impl Workload for Peerings {
     fn name(&self) -> &'static str {
         "peerings"
     }
 
-    fn rest(&self) -> Duration {
+    fn interval(&self) -> Duration {
         Duration::from_millis(200)
     }
 
-    fn step(&mut self, turn: Turn<'_>) -> Result<(), String> {
-        let generator = self.random.below(2) as usize;
+    fn step(&mut self, context: StepContext<'_>) -> Result<(), String> {
+        let acceptor_index = self.random.below(2) as usize;
         let first = self.random.below(2) as usize;
-        let (giver, dialer) = (self.sides[generator].clone(), self.sides[1 - generator].clone());
-        let mut token = giver.token(giver.second)?;
+        let (acceptor, dialer) =
+            (self.sides[acceptor_index].clone(), self.sides[1 - acceptor_index].clone());
+        let mut token = acceptor.token(acceptor.second_peer)?;
         if self.random.below(3) == 0 {
             // A second token for the same name invalidates the first.
-            token = giver.token(giver.second)?;
+            token = acceptor.token(acceptor.second_peer)?;
         }
         if self.random.below(8) > 0 {
-            dialer.establish(dialer.second, &token)?;
-            turn.count(Count::Write);
+            dialer.establish(dialer.second_peer, &token)?;
+            context.count(Counter::Write);
             if self.random.below(4) > 0 {
-                dialer.see_active(dialer.second)?;
-                giver.see_active(giver.second)?;
-                let life = self.below(LIFE);
-                turn.stop.pause(life);
+                dialer.wait_for_active(dialer.second_peer)?;
+                acceptor.wait_for_active(acceptor.second_peer)?;
+                let lifetime = self.random_duration(MAX_LIFETIME);
+                context.stop.pause(lifetime);
             } else {
-                let life = self.below(LIFE / 20);
-                turn.stop.pause(life);
+                let lifetime = self.random_duration(MAX_LIFETIME / 20);
+                context.stop.pause(lifetime);
             }
         }
-        self.delete(turn, first)?;
-        turn.count(Count::Peering);
+        self.delete(context, first)?;
+        context.count(Counter::Peering);
         Ok(())
     }
 
-    fn clear(&mut self) -> Result<(), String> {
+    fn clean_up(&mut self) -> Result<(), String> {
         for side in &self.sides {
-            let rows = side.ask("GET", "/v1/peerings", "")?;
+            let rows = side.request_json("GET", "/v1/peerings", "")?;
             let rows = rows.as_array().map(Vec::as_slice).unwrap_or_default();
-            let is_second = |row: &Value| row["Name"] == side.second;
+            let is_second = |row: &Value| row["Name"] == side.second_peer;
             if rows.iter().any(is_second) {
                 delete(side)?;
             }
         }
-        self.sides.iter().try_for_each(|side| side.see_gone(side.second))
+        self.sides.iter().try_for_each(|side| side.wait_for_deleted(side.second_peer))
     }
 }

@@ -4,12 +4,12 @@ use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::time::Duration;
 
-use super::{Turn, Work, catalog};
+use super::{StepContext, Workload, catalog};
 use crate::http;
-use crate::poll::PATIENCE;
+use crate::poll::WAIT_TIMEOUT;
 use crate::random::Random;
 use crate::soak::side::Side;
-use crate::soak::tally::Count;
+use crate::soak::tally::Counter;
 
 #[derive(Debug)]
 pub(in crate::soak) struct Reader {
@@ -28,7 +28,7 @@ impl Reader {
         match self.random.below(9) {
             0 => format!("/v1/health/service/flap-{number}?passing"),
             1 | 2 => format!("/v1/health/service/flap-{number}?peer={peer}"),
-            3 => format!("/v1/health/service/base-{}?peer={}", number % 20, self.side.second),
+            3 => format!("/v1/health/service/base-{}?peer={}", number % 20, self.side.second_peer),
             4 => format!("/v1/health/service/flap-{number}?filter=Service.Tags%20contains%20v1"),
             5 => "/v1/kv/soak/1?recurse".to_owned(),
             6 => "/v1/catalog/services?".to_owned() + ["stale", "consistent"][number as usize % 2],
@@ -49,45 +49,46 @@ impl Reader {
         let changed = http::request(self.side.http, "GET", &path, "")?;
         match changed.status {
             200 | 404 => Ok(()),
-            500 if path.contains(self.side.second) => Ok(()),
+            500 if path.contains(self.side.second_peer) => Ok(()),
             status => Err(format!("GET {path}: {status} {}", changed.body.trim())),
         }
     }
 
     /// Starts a blocking query on an unreachable index, then disconnects.
-    fn hang_up(&mut self, turn: Turn<'_>, path: &str) -> std::io::Result<()> {
+    fn abandon_query(&mut self, context: StepContext<'_>, path: &str) -> std::io::Result<()> {
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, self.side.http));
-        let mut stream = TcpStream::connect_timeout(&address, PATIENCE)?;
-        stream.set_read_timeout(Some(PATIENCE))?;
-        let ask = |path: &str| format!("GET {path} HTTP/1.1\r\nHost: x\r\n\r\n");
+        let mut stream = TcpStream::connect_timeout(&address, WAIT_TIMEOUT)?;
+        stream.set_read_timeout(Some(WAIT_TIMEOUT))?;
+        let request_head = |path: &str| format!("GET {path} HTTP/1.1\r\nHost: x\r\n\r\n");
         if self.random.below(2) == 0 {
             // Read at least part of one response first, then reuse the connection.
-            stream.write_all(ask(path).as_bytes())?;
+            stream.write_all(request_head(path).as_bytes())?;
             let _ = stream.read(&mut [0; 4096])?;
         }
-        stream.write_all(ask(&format!("{path}&index=99999999999&wait=10m")).as_bytes())?;
-        turn.stop.pause(Duration::from_millis(self.random.below(3_000)));
+        stream.write_all(request_head(&format!("{path}&index=99999999999&wait=10m")).as_bytes())?;
+        context.stop.pause(Duration::from_millis(self.random.below(3_000)));
         Ok(())
     }
 }
 
-impl Work for Reader {
+impl Workload for Reader {
     fn name(&self) -> &'static str {
         "readers"
     }
 
-    fn rest(&self) -> Duration {
+    fn interval(&self) -> Duration {
         Duration::from_millis(20)
     }
 
-    fn step(&mut self, turn: Turn<'_>) -> Result<(), String> {
+    fn step(&mut self, context: StepContext<'_>) -> Result<(), String> {
         let path = self.path();
         if self.random.below(2) == 0 {
             self.wait_for_change(&path)?;
-            turn.count(Count::Read);
+            context.count(Counter::Read);
         } else {
-            self.hang_up(turn, &path).map_err(|e| format!("abandoning query on {path}: {e}"))?;
-            turn.count(Count::Cut);
+            self.abandon_query(context, &path)
+                .map_err(|e| format!("abandoning query on {path}: {e}"))?;
+            context.count(Counter::Cut);
         }
         Ok(())
     }

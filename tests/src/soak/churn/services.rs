@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use super::{Turn, Work};
+use super::{StepContext, Workload};
 use crate::random::Random;
 use crate::soak::side::Side;
 
@@ -28,7 +28,7 @@ impl Services {
     fn register(&mut self, id: u64) -> Result<(), String> {
         let http = self.side.http;
         // Active checks target the agent's own HTTP port, where probes have no side effects.
-        let second = match self.random.below(3) {
+        let second_check = match self.random.below(3) {
             0 => json!({ "TCP": format!("127.0.0.1:{http}"), "Interval": "1s" }),
             1 => {
                 json!({ "HTTP": format!("http://127.0.0.1:{http}/v1/status/leader"), "Interval": "1s" })
@@ -38,7 +38,7 @@ impl Services {
         let body = json!({
             "ID": format!("own-{id}"), "Name": format!("own-{}", id % NAMES), "Port": 7000 + id,
             "Tags": [format!("v{}", self.random.below(4))],
-            "Checks": [{ "CheckID": format!("own-{id}-ttl"), "TTL": "1h", "Status": "passing" }, second],
+            "Checks": [{ "CheckID": format!("own-{id}-ttl"), "TTL": "1h", "Status": "passing" }, second_check],
         });
         self.side.put("/v1/agent/service/register", &body)?;
         self.present.insert(id);
@@ -46,22 +46,22 @@ impl Services {
     }
 
     fn deregister(&mut self, id: u64) -> Result<(), String> {
-        self.side.ask("PUT", &format!("/v1/agent/service/deregister/own-{id}"), "")?;
+        self.side.request_json("PUT", &format!("/v1/agent/service/deregister/own-{id}"), "")?;
         self.present.remove(&id);
         Ok(())
     }
 }
 
-impl Work for Services {
+impl Workload for Services {
     fn name(&self) -> &'static str {
         "services"
     }
 
-    fn rest(&self) -> Duration {
+    fn interval(&self) -> Duration {
         Duration::from_millis(60)
     }
 
-    fn step(&mut self, turn: Turn<'_>) -> Result<(), String> {
+    fn step(&mut self, context: StepContext<'_>) -> Result<(), String> {
         let id = self.random.below(IDS);
         let draw = self.random.below(100);
         let outcome = if !self.present.contains(&id) {
@@ -75,16 +75,18 @@ impl Work for Services {
             let verb = ["pass", "warn", "fail"][self.random.below(3) as usize];
             let note = "n".repeat(self.random.below(200) as usize);
             let path = format!("/v1/agent/check/{verb}/own-{id}-ttl?note={note}");
-            self.side.ask("PUT", &path, "").map(drop)
+            self.side.request_json("PUT", &path, "").map(drop)
         };
-        turn.written(outcome)
+        context.count_write(outcome)
     }
 
-    fn clear(&mut self) -> Result<(), String> {
-        let services = self.side.ask("GET", "/v1/agent/services", "")?;
+    fn clean_up(&mut self) -> Result<(), String> {
+        let services = self.side.request_json("GET", "/v1/agent/services", "")?;
         let ids = services.as_object().into_iter().flatten().map(|(id, _)| id);
         ids.filter(|id| id.starts_with("own-")).try_for_each(|id| {
-            self.side.ask("PUT", &format!("/v1/agent/service/deregister/{id}"), "").map(drop)
+            self.side
+                .request_json("PUT", &format!("/v1/agent/service/deregister/{id}"), "")
+                .map(drop)
         })
     }
 }

@@ -1,8 +1,8 @@
 //! Encodes DNS queries and decodes responses (RFC 1035, 2782, 6891).
 
-use product_tests::dig::{Reply, record};
+use product_tests::dig::{Reply, normalize_record};
 
-const KINDS: [(u16, &str); 9] = [
+const RECORD_TYPES: [(u16, &str); 9] = [
     (1, "A"),
     (2, "NS"),
     (5, "CNAME"),
@@ -27,7 +27,7 @@ const FLAGS: [(u16, &str); 7] = [
 
 /// Encodes a query with dig's header bits and OPT record (1232-byte payload, client cookie).
 pub(super) fn query(name: &str, kind: &str) -> Result<Vec<u8>, String> {
-    let number = KINDS
+    let number = RECORD_TYPES
         .iter()
         .find(|(_, word)| *word == kind)
         .ok_or_else(|| format!("unknown record type {kind}"))?
@@ -47,14 +47,14 @@ pub(super) fn query(name: &str, kind: &str) -> Result<Vec<u8>, String> {
 }
 
 /// Decodes a DNS message.
-pub(super) fn read(bytes: &[u8]) -> Result<Reply, String> {
-    let mut cursor = Cursor { bytes, at: 0 };
-    cursor.reply().ok_or_else(|| format!("malformed DNS response near byte {}", cursor.at))
+pub(super) fn decode(bytes: &[u8]) -> Result<Reply, String> {
+    let mut cursor = Cursor { bytes, offset: 0 };
+    cursor.reply().ok_or_else(|| format!("malformed DNS response near byte {}", cursor.offset))
 }
 
 struct Cursor<'a> {
     bytes: &'a [u8],
-    at: usize,
+    offset: usize,
 }
 
 impl<'a> Cursor<'a> {
@@ -68,12 +68,12 @@ impl<'a> Cursor<'a> {
         reply.flags = flags.map(|(_, word)| *word).collect::<Vec<_>>().join(" ");
         for _ in 0..questions? {
             let (name, kind, class) = (self.name()?, self.u16()?, self.u16()?);
-            reply.question.push(format!("{name} {} {}", class_word(class), kind_word(kind)));
+            reply.question.push(format!("{name} {} {}", class_name(class), type_name(kind)));
         }
         reply.answer = self.records(answers?, &mut reply.edns)?;
         reply.authority = self.records(authorities?, &mut reply.edns)?;
         reply.additional = self.records(additionals?, &mut reply.edns)?;
-        (self.at == self.bytes.len()).then_some(reply)
+        (self.offset == self.bytes.len()).then_some(reply)
     }
 
     fn records(&mut self, count: u16, edns: &mut String) -> Option<Vec<String>> {
@@ -81,25 +81,25 @@ impl<'a> Cursor<'a> {
         for _ in 0..count {
             let (name, kind, class, ttl) = (self.name()?, self.u16()?, self.u16()?, self.u32()?);
             let length = usize::from(self.u16()?);
-            let end = self.at.checked_add(length).filter(|end| *end <= self.bytes.len())?;
+            let end = self.offset.checked_add(length).filter(|end| *end <= self.bytes.len())?;
             if kind == OPT {
                 *edns = format!("version: {}, flags:; udp: {class}", (ttl >> 16) & 0xff);
-                self.at = end;
+                self.offset = end;
                 continue;
             }
             let data = self.data(kind, end)?;
             let (ttl, data) = (ttl.to_string(), data);
-            let mut words = vec![name.as_str(), ttl.as_str(), class_word(class), kind_word(kind)];
+            let mut words = vec![name.as_str(), ttl.as_str(), class_name(class), type_name(kind)];
             words.extend(data.iter().map(String::as_str));
-            records.push(record(&words.join(" ")));
-            (self.at == end).then_some(())?;
+            records.push(normalize_record(&words.join(" ")));
+            (self.offset == end).then_some(())?;
         }
         records.sort();
         Some(records)
     }
 
     fn data(&mut self, kind: u16, end: usize) -> Option<Vec<String>> {
-        Some(match kind_word(kind) {
+        Some(match type_name(kind) {
             "A" => {
                 vec![std::net::Ipv4Addr::from(<[u8; 4]>::try_from(self.take(4)?).ok()?).to_string()]
             }
@@ -121,13 +121,13 @@ impl<'a> Cursor<'a> {
             }
             "TXT" => {
                 let mut texts = Vec::new();
-                while self.at < end {
+                while self.offset < end {
                     let length = usize::from(*self.take(1)?.first()?);
                     texts.push(format!("\"{}\"", String::from_utf8_lossy(self.take(length)?)));
                 }
                 texts
             }
-            _ => vec![format!("{:?}", self.take(end - self.at)?)],
+            _ => vec![format!("{:?}", self.take(end - self.offset)?)],
         })
     }
 
@@ -136,14 +136,15 @@ impl<'a> Cursor<'a> {
         let mut name = String::new();
         let mut resume = None;
         loop {
-            let start = self.at;
+            let start = self.offset;
             let length = usize::from(*self.take(1)?.first()?);
             if length >= 0xc0 {
                 let low = usize::from(*self.take(1)?.first()?);
-                resume.get_or_insert(self.at);
-                self.at = Some(((length & 0x3f) << 8) | low).filter(|target| *target < start)?;
+                resume.get_or_insert(self.offset);
+                self.offset =
+                    Some(((length & 0x3f) << 8) | low).filter(|target| *target < start)?;
             } else if length == 0 {
-                self.at = resume.unwrap_or(self.at);
+                self.offset = resume.unwrap_or(self.offset);
                 return Some(if name.is_empty() { ".".to_owned() } else { name });
             } else {
                 name.push_str(&String::from_utf8_lossy(self.take(length)?));
@@ -153,8 +154,8 @@ impl<'a> Cursor<'a> {
     }
 
     fn take(&mut self, count: usize) -> Option<&'a [u8]> {
-        let taken = self.bytes.get(self.at..self.at.checked_add(count)?)?;
-        self.at += count;
+        let taken = self.bytes.get(self.offset..self.offset.checked_add(count)?)?;
+        self.offset += count;
         Some(taken)
     }
 
@@ -172,11 +173,11 @@ fn status(header: u16) -> String {
     STATUSES.get(code).map_or_else(|| format!("RCODE{code}"), |word| (*word).to_owned())
 }
 
-fn kind_word(kind: u16) -> &'static str {
-    KINDS.iter().find(|(number, _)| *number == kind).map_or("UNKNOWN", |(_, word)| word)
+fn type_name(kind: u16) -> &'static str {
+    RECORD_TYPES.iter().find(|(number, _)| *number == kind).map_or("UNKNOWN", |(_, word)| word)
 }
 
-fn class_word(class: u16) -> &'static str {
+fn class_name(class: u16) -> &'static str {
     if class == 1 { "IN" } else { "OTHER" }
 }
 
@@ -196,7 +197,7 @@ mod tests {
 
     #[test]
     fn decodes_response_in_dig_format() {
-        let reply = read(&answer()).unwrap();
+        let reply = decode(&answer()).unwrap();
         assert_eq!(
             (reply.status.as_str(), reply.edns.as_str()),
             ("NOERROR", "version: 0, flags:; udp: 1232")
@@ -211,16 +212,16 @@ mod tests {
     fn rejects_malformed_response() {
         let whole = answer();
         for length in 0..whole.len() {
-            assert!(read(&whole[..length]).is_err(), "{length} bytes");
+            assert!(decode(&whole[..length]).is_err(), "{length} bytes");
         }
         let mut looped = whole;
         looped[27] = 26;
-        assert!(read(&looped).is_err());
+        assert!(decode(&looped).is_err());
     }
 
     #[test]
     fn query_matches_what_dig_sends() {
-        let question = read(&query("a.consul", "SRV").unwrap()).unwrap();
+        let question = decode(&query("a.consul", "SRV").unwrap()).unwrap();
         assert_eq!(question.question, ["a.consul. IN SRV"]);
         assert_eq!(
             (question.flags, question.edns),

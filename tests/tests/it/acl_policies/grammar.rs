@@ -3,16 +3,17 @@
 
 use product_tests::random::Random;
 
-const PLAIN: &[&str] = &["acl", "keyring", "mesh", "operator", "peering"];
-const NAMED: &[&str] = &[
+const GLOBAL_RESOURCES: &[&str] = &["acl", "keyring", "mesh", "operator", "peering"];
+const LABELED_RESOURCES: &[&str] = &[
     "key", "key", "key", "service", "service", "service", "service", "agent", "event", "node",
     "query", "session",
 ];
-const ODD_WORDS: &[&str] = &["identity", "servce", "intention", "\u{17f}ervice", "\u{212a}ey"];
+const UNUSUAL_RESOURCES: &[&str] =
+    &["identity", "servce", "intention", "\u{17f}ervice", "\u{212a}ey"];
 const LABELS: &[&str] = &["", "", "", "a", "a", "a", "a", "ab", "a/"];
-const ODD_LABELS: &[&str] = &["A", "*", "policy", r"\x61", r"\141b", r"\u0061", r"a\/", "${a}"];
+const UNUSUAL_LABELS: &[&str] = &["A", "*", "policy", r"\x61", r"\141b", r"\u0061", r"a\/", "${a}"];
 const LEVELS: &[&str] = &["\"read\"", "\"read\"", "\"write\"", "\"write\"", "\"deny\""];
-const ODD_LEVELS: &[&str] = &[
+const UNUSUAL_LEVELS: &[&str] = &[
     "\"WRITE\"",
     "\"WRITE\"",
     "\"Read\"",
@@ -28,9 +29,10 @@ const ODD_LEVELS: &[&str] = &[
     "{}",
     "[\"write\"]",
 ];
-const ODD_SETTINGS: &[&str] = &["name", "prefix", "intention", "intentions", "Policy", "policy"];
+const UNUSUAL_SETTINGS: &[&str] =
+    &["name", "prefix", "intention", "intentions", "Policy", "policy"];
 /// Tokens that a mutation may insert.
-const TOKENS: &[&str] = &[
+const MUTATION_TOKENS: &[&str] = &[
     "{",
     "}",
     "[",
@@ -86,8 +88,13 @@ impl Generator<'_> {
     }
 
     /// Picks from `usual`, or from the other list with probability `1 / count`.
-    fn mostly(&mut self, usual: &[&'static str], odd: &[&'static str], count: u64) -> &'static str {
-        let choices = if self.one_in(count) { odd } else { usual };
+    fn pick_biased(
+        &mut self,
+        usual: &[&'static str],
+        unusual: &[&'static str],
+        count: u64,
+    ) -> &'static str {
+        let choices = if self.one_in(count) { unusual } else { usual };
         self.pick(choices)
     }
 
@@ -97,42 +104,42 @@ impl Generator<'_> {
 
     fn item(&mut self, is_top: bool) -> Item {
         if self.one_in(4) {
-            let word = self.pick(PLAIN);
+            let word = self.pick(GLOBAL_RESOURCES);
             let word = if self.one_in(5) { word.to_uppercase() } else { word.to_owned() };
             return Item(vec![word], self.level());
         }
         let is_block = is_top && self.one_in(25);
-        let noun = match is_block {
+        let resource = match is_block {
             true => self.pick(&["namespace", "partition"]),
-            false => self.mostly(NAMED, ODD_WORDS, 15),
+            false => self.pick_biased(LABELED_RESOURCES, UNUSUAL_RESOURCES, 15),
         };
-        let mut keys = vec![format!("{noun}{}", self.pick(&["", "_prefix"]))];
+        let mut keys = vec![format!("{resource}{}", self.pick(&["", "_prefix"]))];
         let labels =
             if self.one_in(10) { [0, 0, 0, 2, 3][self.random.below(5) as usize] } else { 1 };
-        keys.extend((0..labels).map(|_| self.mostly(LABELS, ODD_LABELS, 8).to_owned()));
-        let inside = if is_block { self.items(false) } else { self.settings(noun) };
-        Item(keys, Value::Block(inside))
+        keys.extend((0..labels).map(|_| self.pick_biased(LABELS, UNUSUAL_LABELS, 8).to_owned()));
+        let body = if is_block { self.items(false) } else { self.settings(resource) };
+        Item(keys, Value::Block(body))
     }
 
-    fn settings(&mut self, noun: &str) -> Vec<Item> {
+    fn settings(&mut self, resource: &str) -> Vec<Item> {
         let mut settings = Vec::new();
         if !self.one_in(50) {
-            let is_list = noun == "key" && self.one_in(5);
+            let is_list = resource == "key" && self.one_in(5);
             let level = if is_list { Value::Literal("\"list\"") } else { self.level() };
             settings.push(Item(vec!["policy".to_owned()], level));
         }
-        if noun == "service" && self.one_in(3) {
+        if resource == "service" && self.one_in(3) {
             settings.push(Item(vec!["intentions".to_owned()], self.level()));
         }
         if self.one_in(12) {
-            let setting = Item(vec![self.pick(ODD_SETTINGS).to_owned()], self.level());
+            let setting = Item(vec![self.pick(UNUSUAL_SETTINGS).to_owned()], self.level());
             settings.insert(self.random.below(settings.len() as u64 + 1) as usize, setting);
         }
         settings
     }
 
     fn level(&mut self) -> Value {
-        Value::Literal(self.mostly(LEVELS, ODD_LEVELS, 8))
+        Value::Literal(self.pick_biased(LEVELS, UNUSUAL_LEVELS, 8))
     }
 
     fn push(&mut self, tokens: &[&str]) {
@@ -210,13 +217,13 @@ impl Generator<'_> {
 
     /// Removes, inserts or replaces one token, or truncates the text.
     fn mutate(&mut self) {
-        let at = self.random.below(self.tokens.len() as u64) as usize;
-        let token = self.pick(TOKENS).to_owned();
+        let index = self.random.below(self.tokens.len() as u64) as usize;
+        let token = self.pick(MUTATION_TOKENS).to_owned();
         match self.random.below(4) {
-            0 => drop(self.tokens.remove(at)),
-            1 => self.tokens.insert(at, token),
-            2 => self.tokens[at] = token,
-            _ => self.tokens.truncate(at),
+            0 => drop(self.tokens.remove(index)),
+            1 => self.tokens.insert(index, token),
+            2 => self.tokens[index] = token,
+            _ => self.tokens.truncate(index),
         }
     }
 }

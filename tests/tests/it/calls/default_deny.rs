@@ -3,8 +3,8 @@
 
 use std::net::{Ipv4Addr, TcpStream};
 
-use product_tests::agent::{self, Agent, Plan};
-use product_tests::poll::{self, PATIENCE};
+use product_tests::agent::{self, Agent, AgentSpec};
+use product_tests::poll::{self, WAIT_TIMEOUT};
 use product_tests::process::Process;
 use product_tests::scratch::Scratch;
 use product_tests::{peers, ports};
@@ -16,7 +16,7 @@ use crate::consul;
 /// Management token, used only to create and revoke tokens and to observe.
 const MANAGEMENT: &str = "7e57f00d-0000-4000-8000-00000000c0de";
 
-struct Secured<'s> {
+struct AclCluster<'s> {
     agent: Agent,
     scratch: &'s Scratch,
 }
@@ -26,37 +26,44 @@ struct Token {
     secret: String,
 }
 
-impl<'s> Secured<'s> {
+impl<'s> AclCluster<'s> {
     fn start(scratch: &'s Scratch, node: &str) -> Self {
-        let mut plan = Plan::new(&consul(), node, &format!("dc-{node}"));
+        let mut plan = AgentSpec::new(&consul(), node, &format!("dc-{node}"));
         let tokens = format!("tokens {{ initial_management = \"{MANAGEMENT}\" }}");
-        plan.more = format!("acl {{ enabled = true default_policy = \"deny\" {tokens} }}");
+        plan.extra_hcl = format!("acl {{ enabled = true default_policy = \"deny\" {tokens} }}");
         let cluster = Self { agent: Agent::start(scratch, plan).unwrap(), scratch };
-        cluster.see("/v1/acl/token/self?", |token| token["SecretID"] == MANAGEMENT);
-        cluster.see("/v1/connect/ca/roots?", |roots| roots["Roots"][0]["Active"] == true);
+        cluster.wait_for("/v1/acl/token/self?", |token| token["SecretID"] == MANAGEMENT);
+        cluster.wait_for("/v1/connect/ca/roots?", |roots| roots["Roots"][0]["Active"] == true);
         cluster
     }
 
-    fn ask(&self, secret: &str, method: &str, path: &str, body: &Value) -> Value {
-        self.agent.ask(method, &format!("{path}?token={secret}"), &body.to_string()).unwrap()
+    fn request_json(&self, secret: &str, method: &str, path: &str, body: &Value) -> Value {
+        self.agent
+            .request_json(method, &format!("{path}?token={secret}"), &body.to_string())
+            .unwrap()
     }
 
     /// Polls `path` until the predicate holds. `path` must have a query string, which may be empty.
-    fn see(&self, path: &str, holds: impl FnMut(&Value) -> bool) {
+    fn wait_for(&self, path: &str, predicate: impl FnMut(&Value) -> bool) {
         self.agent
-            .await_json(&format!("{path}&token={MANAGEMENT}"), PATIENCE, path, holds)
+            .await_json(&format!("{path}&token={MANAGEMENT}"), WAIT_TIMEOUT, path, predicate)
             .unwrap();
     }
 
     fn token(&self, grants: &Value) -> Token {
-        let token = self.ask(MANAGEMENT, "PUT", "/v1/acl/token", grants);
+        let token = self.request_json(MANAGEMENT, "PUT", "/v1/acl/token", grants);
         let field = |name: &str| token[name].as_str().unwrap().to_owned();
         Token { accessor: field("AccessorID"), secret: field("SecretID") }
     }
 
     /// Creates a token with `rules` and returns its secret.
-    fn with_rules(&self, name: &str, rules: &str) -> String {
-        self.ask(MANAGEMENT, "PUT", "/v1/acl/policy", &json!({"Name": name, "Rules": rules}));
+    fn token_with_rules(&self, name: &str, rules: &str) -> String {
+        self.request_json(
+            MANAGEMENT,
+            "PUT",
+            "/v1/acl/policy",
+            &json!({"Name": name, "Rules": rules}),
+        );
         self.token(&json!({"Policies": [{"Name": name}]})).secret
     }
 
@@ -67,18 +74,18 @@ impl<'s> Secured<'s> {
         token
     }
 
-    fn change(&self, method: &str, token: &Token, grants: &Value) {
-        self.ask(MANAGEMENT, method, &format!("/v1/acl/token/{}", token.accessor), grants);
+    fn modify_token(&self, method: &str, token: &Token, grants: &Value) {
+        self.request_json(MANAGEMENT, method, &format!("/v1/acl/token/{}", token.accessor), grants);
     }
 
     /// Registers a service and starts its sidecar, both with the service's token.
     fn sidecar(&self, service: &str, port: u16, upstreams: &Value) -> (Process, Token) {
-        let (token, public) = (self.identity(service), ports::one());
+        let (token, public) = (self.identity(service), ports::free_port());
         // The default check, but more frequent.
         let check = json!({"TCP": format!("127.0.0.1:{public}"), "Interval": "1s"});
         let sidecar = json!({"Port": public, "Check": check, "Proxy": {"Upstreams": upstreams}});
         let body = json!({"Name": service, "Port": port, "Connect": {"SidecarService": sidecar}});
-        self.ask(&token.secret, "PUT", "/v1/agent/service/register", &body);
+        self.request_json(&token.secret, "PUT", "/v1/agent/service/register", &body);
         (self.proxy(service, &["-sidecar-for", service]), token)
     }
 
@@ -91,8 +98,8 @@ impl<'s> Secured<'s> {
     }
 
     /// Waits until the sidecar of `db` has this status.
-    fn see_db(&self, query: &str, status: &str) {
-        self.see(&format!("/v1/health/connect/db?{query}"), |rows| {
+    fn wait_for_db_status(&self, query: &str, status: &str) {
+        self.wait_for(&format!("/v1/health/connect/db?{query}"), |rows| {
             let Some(checks) = rows[0]["Checks"].as_array() else { return false };
             checks.iter().any(|check| check["Status"] == "critical") == (status == "critical")
         });
@@ -107,75 +114,85 @@ fn intentions(source: &Value) -> Value {
     json!({"Kind": "service-intentions", "Name": "db", "Sources": [source]})
 }
 
-fn answered(port: u16, proxies: [&Process; 2]) -> TcpStream {
-    poll::until(PATIENCE, || call(port))
+fn wait_for_successful_call(port: u16, proxies: [&Process; 2]) -> TcpStream {
+    poll::until(WAIT_TIMEOUT, || call(port))
         .unwrap_or_else(|error| panic!("{error}\n{}\n{}", proxies[0].log(), proxies[1].log()))
 }
 
-fn refused(port: u16, backend: &Backend, why: &str) {
+fn assert_denied(port: u16, backend: &Backend, context: &str) {
     let before = backend.accepted();
-    assert!(call(port).is_err(), "{why}: the call succeeded");
-    assert_eq!(backend.accepted(), before, "{why}: the backend was called");
+    assert!(call(port).is_err(), "{context}: the call succeeded");
+    assert_eq!(backend.accepted(), before, "{context}: the backend was called");
 }
 
 fn logs(proxy: &Process, text: &str) {
     let found = || Some(proxy.log()).filter(|log| !log.contains(text)).map_or(Ok(()), Err);
-    poll::until(PATIENCE, found).unwrap_or_else(|log| panic!("no {text:?} in\n{log}"));
+    poll::until(WAIT_TIMEOUT, found).unwrap_or_else(|log| panic!("no {text:?} in\n{log}"));
 }
 
 #[test]
 fn minimal_tokens_cover_peering_calls_and_revocation() {
     let scratch = Scratch::new("default-deny").unwrap();
-    let (alpha, beta) = (Secured::start(&scratch, "alpha"), Secured::start(&scratch, "beta"));
-    let [generates, dials] =
-        [&alpha, &beta].map(|one| one.with_rules("peer", r#"peering = "write""#));
-    let token = alpha.ask(&generates, "POST", "/v1/peering/token", &json!({"PeerName": "west"}));
+    let (alpha, beta) = (AclCluster::start(&scratch, "alpha"), AclCluster::start(&scratch, "beta"));
+    let [acceptor_token, dialer_token] =
+        [&alpha, &beta].map(|cluster| cluster.token_with_rules("peer", r#"peering = "write""#));
+    let token = alpha.request_json(
+        &acceptor_token,
+        "POST",
+        "/v1/peering/token",
+        &json!({"PeerName": "west"}),
+    );
     let body = json!({"PeerName": "east", "PeeringToken": token["PeeringToken"]});
-    beta.ask(&dials, "POST", "/v1/peering/establish", &body);
+    beta.request_json(&dialer_token, "POST", "/v1/peering/establish", &body);
 
-    let (backend, local) = (Backend::start(), ports::one());
+    let (backend, local) = (Backend::start(), ports::free_port());
     let (db, db_token) = alpha.sidecar("db", backend.port, &json!([]));
     let upstream =
         json!({"DestinationName": "db", "DestinationPeer": "east", "LocalBindPort": local});
-    let (web, web_token) = beta.sidecar("web", ports::one(), &json!([upstream]));
+    let (web, web_token) = beta.sidecar("web", ports::free_port(), &json!([upstream]));
     let exports = serde_json::from_str(&peers::exports(&["db"], &["west"])).unwrap();
-    alpha.ask(&alpha.with_rules("export", r#"mesh = "write""#), "PUT", "/v1/config", &exports);
-    beta.see_db("peer=east", "passing");
-    refused(local, &backend, "without an intention");
+    alpha.request_json(
+        &alpha.token_with_rules("export", r#"mesh = "write""#),
+        "PUT",
+        "/v1/config",
+        &exports,
+    );
+    beta.wait_for_db_status("peer=east", "passing");
+    assert_denied(local, &backend, "without an intention");
 
     let owner =
-        alpha.with_rules("owner", r#"service "db" { policy = "read" intentions = "write" }"#);
+        alpha.token_with_rules("owner", r#"service "db" { policy = "read" intentions = "write" }"#);
     let set = |action: &str| {
         let source = json!({"Name": "web", "Peer": "west", "Action": action});
-        alpha.ask(&owner, "PUT", "/v1/config", &intentions(&source));
+        alpha.request_json(&owner, "PUT", "/v1/config", &intentions(&source));
     };
     set("allow");
-    let mut open = answered(local, [&db, &web]);
+    let mut open = wait_for_successful_call(local, [&db, &web]);
     set("deny");
-    refused(local, &backend, "denied");
-    poll::until(PATIENCE, || echo(&mut open, b"x").err().ok_or("the connection is still open"))
+    assert_denied(local, &backend, "denied");
+    poll::until(WAIT_TIMEOUT, || echo(&mut open, b"x").err().ok_or("the connection is still open"))
         .unwrap();
     set("allow");
-    answered(local, [&db, &web]);
+    wait_for_successful_call(local, [&db, &web]);
 
-    alpha.change("DELETE", &db_token, &Value::Null);
-    refused(local, &backend, "the callee's token is deleted");
+    alpha.modify_token("DELETE", &db_token, &Value::Null);
+    assert_denied(local, &backend, "the callee's token is deleted");
     logs(&db, "ACL not found); the token is missing, deleted or expired");
-    alpha.see_db("", "critical");
-    beta.see_db("peer=east", "critical");
+    alpha.wait_for_db_status("", "critical");
+    beta.wait_for_db_status("peer=east", "critical");
 
     // An intention changed during the suspension applies from the first connection.
     set("deny");
     alpha.identity("db");
-    beta.see_db("peer=east", "passing");
-    refused(local, &backend, "denied during the suspension");
+    beta.wait_for_db_status("peer=east", "passing");
+    assert_denied(local, &backend, "denied during the suspension");
     set("allow");
-    answered(local, [&db, &web]);
+    wait_for_successful_call(local, [&db, &web]);
 
-    beta.change("DELETE", &web_token, &Value::Null);
+    beta.modify_token("DELETE", &web_token, &Value::Null);
     let is_closed =
         || TcpStream::connect((Ipv4Addr::LOCALHOST, local)).err().ok_or("still listening");
-    poll::until(PATIENCE, is_closed).unwrap();
+    poll::until(WAIT_TIMEOUT, is_closed).unwrap();
     let logs = db.log() + &web.log();
     assert!(!logs.contains(&db_token.secret) && !logs.contains(&web_token.secret), "{logs}");
 }
@@ -183,70 +200,70 @@ fn minimal_tokens_cover_peering_calls_and_revocation() {
 #[test]
 fn sidecar_suspends_without_permission_and_survives_token_rotation() {
     let scratch = Scratch::new("lost-permission").unwrap();
-    let mut alpha = Secured::start(&scratch, "alpha");
-    let (backend, local) = (Backend::start(), ports::one());
+    let mut alpha = AclCluster::start(&scratch, "alpha");
+    let (backend, local) = (Backend::start(), ports::free_port());
     let (db, token) = alpha.sidecar("db", backend.port, &json!([]));
     let web_token = alpha.identity("web");
     let query = json!({"Name": "best", "Service": {"Service": "db"}});
-    alpha.ask(MANAGEMENT, "POST", "/v1/query", &query);
+    alpha.request_json(MANAGEMENT, "POST", "/v1/query", &query);
     let web = alpha.proxy("web", &["-service=web", &format!("-upstream=best.query:{local}")]);
-    alpha.see_db("", "passing");
-    refused(local, &backend, "a local caller without an intention");
-    alpha.ask(
+    alpha.wait_for_db_status("", "passing");
+    assert_denied(local, &backend, "a local caller without an intention");
+    alpha.request_json(
         MANAGEMENT,
         "PUT",
         "/v1/config",
         &intentions(&json!({"Name": "web", "Action": "allow"})),
     );
-    answered(local, [&db, &web]);
+    wait_for_successful_call(local, [&db, &web]);
 
     // The file is replaced before the old token is deleted.
     let (old, token) = (token, alpha.identity("db"));
-    alpha.change("DELETE", &old, &Value::Null);
+    alpha.modify_token("DELETE", &old, &Value::Null);
     call(local).unwrap();
     assert!(!db.log().contains("rejects"), "{}", db.log());
 
-    alpha.change("PUT", &token, &identity("other"));
-    refused(local, &backend, "without service:write");
+    alpha.modify_token("PUT", &token, &identity("other"));
+    assert_denied(local, &backend, "without service:write");
     logs(&db, "lacks permission 'service:write' on \"db\"); grant that permission");
 
     // Cached rules are not restored when the agent becomes unreachable.
     alpha.agent.process.kill().unwrap();
     logs(&db, "check that the agent is running");
-    refused(local, &backend, "rejected, and then without an agent");
+    assert_denied(local, &backend, "rejected, and then without an agent");
     alpha.agent = Agent::start(&scratch, alpha.agent.plan.clone()).unwrap();
-    alpha.change("PUT", &token, &identity("db"));
-    answered(local, [&db, &web]);
+    alpha.modify_token("PUT", &token, &identity("db"));
+    wait_for_successful_call(local, [&db, &web]);
 
     // Without `node:read`, the caller's sidecar cannot discover `db`.
     let rules = r#"service "web" { policy = "write" } service_prefix "" { policy = "read" }"#;
-    alpha.with_rules("no-nodes", rules);
-    alpha.change("PUT", &web_token, &json!({"Policies": [{"Name": "no-nodes"}]}));
+    alpha.token_with_rules("no-nodes", rules);
+    alpha.modify_token("PUT", &web_token, &json!({"Policies": [{"Name": "no-nodes"}]}));
     let is_hidden = || match call(local).is_err() && web.log().contains("ACLs hide its instances") {
         true => Ok(()),
         false => Err(web.log()),
     };
-    poll::until(PATIENCE, is_hidden).unwrap();
+    poll::until(WAIT_TIMEOUT, is_hidden).unwrap();
 }
 
 #[test]
 fn self_registered_proxy_fails_check_while_suspended() {
     let scratch = Scratch::new("suspended-register").unwrap();
-    let alpha = Secured::start(&scratch, "alpha");
-    alpha.with_rules("own", r#"service "db-proxy" { policy = "write" }"#);
-    let (token, only_own) = (alpha.identity("db"), json!({"Policies": [{"Name": "own"}]}));
+    let alpha = AclCluster::start(&scratch, "alpha");
+    alpha.token_with_rules("own", r#"service "db-proxy" { policy = "write" }"#);
+    let (token, proxy_only) = (alpha.identity("db"), json!({"Policies": [{"Name": "own"}]}));
     let mut both = identity("db");
-    both["Policies"] = only_own["Policies"].clone();
-    alpha.change("PUT", &token, &both);
-    let listen = format!("-listen=127.0.0.1:{}", ports::one());
-    let application = format!("-service-addr=127.0.0.1:{}", ports::one());
+    both["Policies"] = proxy_only["Policies"].clone();
+    alpha.modify_token("PUT", &token, &both);
+    let listen = format!("-listen=127.0.0.1:{}", ports::free_port());
+    let application = format!("-service-addr=127.0.0.1:{}", ports::free_port());
     let _db = alpha.proxy("db", &["-service=db", "-register", &listen, &application]);
-    alpha.see_db("", "passing");
-    alpha.change("PUT", &token, &only_own);
-    alpha.see("/v1/health/checks/db-proxy?", |checks| {
+    alpha.wait_for_db_status("", "passing");
+    alpha.modify_token("PUT", &token, &proxy_only);
+    alpha.wait_for("/v1/health/checks/db-proxy?", |checks| {
         checks[0]["Output"].as_str().is_some_and(|output| output.contains("rejects"))
     });
-    alpha.see_db("", "critical");
-    alpha.change("PUT", &token, &both);
-    alpha.see_db("", "passing");
+    alpha.wait_for_db_status("", "critical");
+    alpha.modify_token("PUT", &token, &both);
+    alpha.wait_for_db_status("", "passing");
 }

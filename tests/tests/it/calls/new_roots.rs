@@ -5,53 +5,54 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use product_tests::peers::Cluster;
 use serde_json::Value;
 
-use super::{Calls, call, echo};
+use super::{MeshFixture, call, echo};
 
 /// CA configuration with a different key size, which triggers a root rotation.
-const OTHER_KEY: &str = r#"{"Provider": "consul", "Config": {"PrivateKeyBits": 384}}"#;
+const ROTATING_CA_CONFIG: &str = r#"{"Provider": "consul", "Config": {"PrivateKeyBits": 384}}"#;
 
 /// Waits until the service's leaf certificate has a serial number other than the given one, and
 /// returns it.
-fn leaf(cluster: &Cluster, service: &str, isnt: &str) -> String {
+fn leaf(cluster: &Cluster, service: &str, old_serial: &str) -> String {
     let path = format!("/v1/agent/connect/ca/leaf/{service}");
-    let leaf = cluster.see(&path, "a new leaf certificate", |leaf| leaf["SerialNumber"] != isnt);
+    let leaf = cluster
+        .wait_for(&path, "a new leaf certificate", |leaf| leaf["SerialNumber"] != old_serial);
     leaf["SerialNumber"].as_str().unwrap().to_owned()
 }
 
-fn two_roots(bundle: &Value) -> bool {
+fn has_two_roots(bundle: &Value) -> bool {
     bundle["PeerCAPems"].as_array().is_some_and(|roots| roots.len() == 2)
 }
 
 #[test]
 fn no_call_fails_during_root_rotation() {
-    let calls = Calls::start("new-roots");
+    let calls = MeshFixture::start("new-roots");
     calls.allow();
-    let mut open = calls.first_answer();
+    let mut open = calls.first_successful_call();
     let done = AtomicBool::new(false);
-    let answered = std::thread::scope(|scope| {
+    let completed = std::thread::scope(|scope| {
         let caller = scope.spawn(|| {
-            let mut answered = 0_u32;
+            let mut completed = 0_u32;
             while !done.load(Ordering::Relaxed) {
-                call(calls.local).map_err(|error| format!("call {answered}: {error}"))?;
-                answered += 1;
+                call(calls.upstream_port).map_err(|error| format!("call {completed}: {error}"))?;
+                completed += 1;
             }
-            Ok::<_, String>(answered)
+            Ok::<_, String>(completed)
         });
         for (cluster, service) in [(&calls.alpha, "db"), (&calls.beta, "web")] {
             let old = leaf(cluster, service, "");
-            cluster.ask("PUT", "/v1/connect/ca/configuration", OTHER_KEY);
+            cluster.request_json("PUT", "/v1/connect/ca/configuration", ROTATING_CA_CONFIG);
             leaf(cluster, service, &old);
         }
         for cluster in [&calls.alpha, &calls.beta] {
             let peering = format!("/v1/peering/{}", cluster.peer);
-            cluster.see(&peering, "both roots of the peer", two_roots);
+            cluster.wait_for(&peering, "both roots of the peer", has_two_roots);
         }
         done.store(true, Ordering::Relaxed);
         caller.join().unwrap()
     });
-    let answered = answered.unwrap_or_else(|error| panic!("{error}\n{}", calls.logs()));
-    assert!(answered > 0);
+    let completed = completed.unwrap_or_else(|error| panic!("{error}\n{}", calls.logs()));
+    assert!(completed > 0);
     // New handshakes use certificates issued by the new roots.
-    call(calls.local).unwrap_or_else(|error| panic!("{error}\n{}", calls.logs()));
+    call(calls.upstream_port).unwrap_or_else(|error| panic!("{error}\n{}", calls.logs()));
     echo(&mut open, b"still there?").unwrap();
 }

@@ -1,6 +1,6 @@
 //! `consul connect proxy -pprof-addr` serves profiles of the proxy.
 
-use product_tests::poll::{self, PATIENCE};
+use product_tests::poll::{self, WAIT_TIMEOUT};
 use product_tests::scratch::Scratch;
 use product_tests::{agent, http, ports};
 
@@ -8,7 +8,7 @@ use crate::consul;
 
 #[test]
 fn proxy_serves_profiles_while_agent_is_down() {
-    let (scratch, port) = (Scratch::new("proxy-pprof").unwrap(), ports::one());
+    let (scratch, port) = (Scratch::new("proxy-pprof").unwrap(), ports::free_port());
     let start = |name| {
         let mut command = agent::consul(&consul());
         command.args([
@@ -17,12 +17,12 @@ fn proxy_serves_profiles_while_agent_is_down() {
             "-service=web",
             &format!("-pprof-addr=127.0.0.1:{port}"),
         ]);
-        command.env("CONSUL_HTTP_ADDR", format!("127.0.0.1:{}", ports::one()));
+        command.env("CONSUL_HTTP_ADDR", format!("127.0.0.1:{}", ports::free_port()));
         scratch.spawn(name, command).unwrap()
     };
     let _proxy = start("proxy");
     let get = |path: &str| http::request(port, "GET", &format!("/debug/pprof/{path}"), "");
-    assert!(poll::until(PATIENCE, || get("")).unwrap().body.contains("/debug/pprof/heap"));
+    assert!(poll::until(WAIT_TIMEOUT, || get("")).unwrap().body.contains("/debug/pprof/heap"));
     let heap = get("heap").unwrap();
     assert!(heap.status == 200 && heap.body.starts_with('\x1f'), "not gzip: {heap:?}");
     let threads = get("goroutine?debug=1").unwrap();
@@ -30,6 +30,6 @@ fn proxy_serves_profiles_while_agent_is_down() {
     assert_eq!(get("profile?seconds=x").unwrap().status, 400);
     assert_eq!(get("nothing").unwrap().status, 404);
     let mut second = start("second");
-    assert_eq!(second.wait(PATIENCE).unwrap().code(), Some(1));
+    assert_eq!(second.wait(WAIT_TIMEOUT).unwrap().code(), Some(1));
     assert!(second.log().contains("Error listening on -pprof-addr"), "{}", second.log());
 }

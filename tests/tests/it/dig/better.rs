@@ -2,16 +2,16 @@
 
 use product_tests::scratch::Scratch;
 
-use super::{Resolver, catalog::Catalog, skipped};
+use super::{Resolver, catalog::Catalog, skip_without_dig};
 
 #[test]
 fn always_echoes_edns_and_rejects_unknown_versions() {
-    if skipped() {
+    if skip_without_dig() {
         return;
     }
     let scratch = Scratch::new("dig-edns").unwrap();
     let resolver = Resolver::start(&scratch, "server-1", "dc1", "");
-    let catalog = Catalog::fresh();
+    let catalog = Catalog::randomized();
     catalog.register_many(&resolver.agent, "many", 60, true);
     let expected = "version: 0, flags:; udp: 1232";
     for question in [
@@ -30,12 +30,12 @@ fn always_echoes_edns_and_rejects_unknown_versions() {
 
 #[test]
 fn names_and_classes_that_differ_from_consul() {
-    if skipped() {
+    if skip_without_dig() {
         return;
     }
     let scratch = Scratch::new("dig-better").unwrap();
     let resolver = Resolver::start(&scratch, "server-1", "dc1", "alt_domain = \"alt\"");
-    let catalog = Catalog::fresh();
+    let catalog = Catalog::randomized();
     catalog.register(&resolver.agent);
-    resolver.hold(&catalog, include_str!("better.table"));
+    resolver.assert_table(&catalog, include_str!("better.table"));
 }

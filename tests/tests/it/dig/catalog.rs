@@ -48,7 +48,7 @@ const INSTANCES: &[Instance] = &[
 ];
 
 /// Returns the offset of an instance's port, as used in the tables' `{port N}`.
-fn port_of(service: &str, node: &str) -> u16 {
+fn port_offset(service: &str, node: &str) -> u16 {
     match (service, node) {
         ("web", "n1") => 1,
         ("web", "n2") => 2,
@@ -59,7 +59,7 @@ fn port_of(service: &str, node: &str) -> u16 {
 }
 
 impl Catalog {
-    pub(super) fn fresh() -> Self {
+    pub(super) fn randomized() -> Self {
         let mut random = Random::seeded(Random::fresh_seed());
         let network = 1 + random.below(250) as u8;
         Self { network, port: 2_000 + random.below(30_000) as u16 }
@@ -67,35 +67,37 @@ impl Catalog {
 
     /// Resolves a table placeholder to this run's address.
     fn address(&self, word: &str) -> Option<IpAddr> {
-        let four = |third, last| Ipv4Addr::new(10, self.network, third, last).into();
-        let six = |last| Ipv6Addr::new(0x2001, 0xdb8, self.network.into(), 0, 0, 0, 1, last).into();
+        let ipv4 = |third, last| Ipv4Addr::new(10, self.network, third, last).into();
+        let ipv6 =
+            |last| Ipv6Addr::new(0x2001, 0xdb8, self.network.into(), 0, 0, 0, 1, last).into();
         Some(match word {
-            "n1" => four(0, 1),
-            "n2" => four(0, 2),
-            "n3" => four(0, 3),
-            "n4" => four(0, 4),
-            "mixed" => four(0, 7),
-            "dotted" => four(0, 8),
-            "web2" => four(1, 2),
-            "nobody" => four(9, 9),
-            "n6" => six(6),
-            "six2" => six(0x66),
-            "nobody6" => six(0x99),
+            "n1" => ipv4(0, 1),
+            "n2" => ipv4(0, 2),
+            "n3" => ipv4(0, 3),
+            "n4" => ipv4(0, 4),
+            "mixed" => ipv4(0, 7),
+            "dotted" => ipv4(0, 8),
+            "web2" => ipv4(1, 2),
+            "nobody" => ipv4(9, 9),
+            "n6" => ipv6(6),
+            "six2" => ipv6(0x66),
+            "nobody6" => ipv6(0x99),
             _ => return None,
         })
     }
 
     /// Expands the placeholders `{n1}`, `{hex n1}`, `{HEX n1}`, `{reverse n1}` and `{port 1}`.
-    pub(super) fn fill(&self, text: &str) -> String {
-        let mut filled = String::new();
+    pub(super) fn expand(&self, text: &str) -> String {
+        let mut expanded = String::new();
         let mut rest = text;
         while let Some((before, after)) = rest.split_once('{') {
             let (word, after) = after.split_once('}').expect("a closing brace");
-            filled += before;
-            filled += &self.value(word).unwrap_or_else(|| panic!("unknown placeholder {{{word}}}"));
+            expanded += before;
+            expanded +=
+                &self.value(word).unwrap_or_else(|| panic!("unknown placeholder {{{word}}}"));
             rest = after;
         }
-        filled + rest
+        expanded + rest
     }
 
     fn value(&self, word: &str) -> Option<String> {
@@ -106,7 +108,7 @@ impl Catalog {
             "port" => word.parse::<u16>().ok().map(|n| (self.port + n).to_string()),
             "hex" => self.address(word).map(hexadecimal),
             "HEX" => self.address(word).map(|ip| hexadecimal(ip).to_uppercase()),
-            "reverse" => self.address(word).map(reverse),
+            "reverse" => self.address(word).map(reverse_name),
             _ => None,
         }
     }
@@ -117,7 +119,7 @@ impl Catalog {
             self.put(agent, self.registration(instance));
         }
         let meta = json!({ "os": "linux", "a=b": "c`d", "rfc1035-raw": "as it = is" });
-        let node = json!({ "Node": "n3", "Address": self.text("n3"), "NodeMeta": meta });
+        let node = json!({ "Node": "n3", "Address": self.address_or_host("n3"), "NodeMeta": meta });
         self.put(agent, node);
     }
 
@@ -134,29 +136,30 @@ impl Catalog {
     }
 
     /// Registers `web` in the given partition and namespace, with port offset `number`.
-    pub(super) fn register_in(&self, agent: &Agent, place: [&str; 2], node: &str, number: u16) {
-        let address = self.text(node);
+    pub(super) fn register_in(&self, agent: &Agent, tenancy: [&str; 2], node: &str, number: u16) {
+        let address = self.address_or_host(node);
         let service = json!({ "Service": "web", "Tags": ["v1"], "Port": self.port + number });
         let body = json!({ "Node": node, "Address": address, "Service": service });
-        let [partition, namespace] = place;
+        let [partition, namespace] = tenancy;
         let path = format!("/v1/catalog/register?partition={partition}&ns={namespace}");
-        let done = agent.ask("PUT", &path, &body.to_string());
-        assert_eq!(done, Ok(Value::Bool(true)), "{path} {body}");
+        let result = agent.request_json("PUT", &path, &body.to_string());
+        assert_eq!(result, Ok(Value::Bool(true)), "{path} {body}");
     }
 
-    fn text(&self, word: &str) -> String {
+    fn address_or_host(&self, word: &str) -> String {
         self.address(word).map_or_else(|| word.to_owned(), |ip| ip.to_string())
     }
 
     fn registration(&self, instance: &Instance) -> Value {
-        let Instance(node, address, service, own, tags, status, [passing, warning]) = instance;
+        let Instance(node, address, service, service_address, tags, status, [passing, warning]) =
+            instance;
         json!({
             "Node": node,
-            "Address": self.text(address),
+            "Address": self.address_or_host(address),
             "Service": {
                 "Service": service,
-                "Address": self.text(own),
-                "Port": self.port + port_of(service, node),
+                "Address": self.address_or_host(service_address),
+                "Port": self.port + port_offset(service, node),
                 "Tags": tags,
                 "Weights": { "Passing": passing, "Warning": warning },
             },
@@ -170,8 +173,8 @@ impl Catalog {
     }
 
     fn put(&self, agent: &Agent, body: Value) {
-        let done = agent.ask("PUT", "/v1/catalog/register", &body.to_string());
-        assert_eq!(done, Ok(Value::Bool(true)), "{body}");
+        let result = agent.request_json("PUT", "/v1/catalog/register", &body.to_string());
+        assert_eq!(result, Ok(Value::Bool(true)), "{body}");
     }
 }
 
@@ -183,7 +186,7 @@ fn hexadecimal(ip: IpAddr) -> String {
 }
 
 /// Returns the PTR name of `ip`, without the trailing dot.
-fn reverse(ip: IpAddr) -> String {
+fn reverse_name(ip: IpAddr) -> String {
     match ip {
         IpAddr::V4(ip) => {
             let [a, b, c, d] = ip.octets();

@@ -33,7 +33,7 @@ impl Recursor {
             let mut buffer = [0; 4_096];
             while !stop.load(Ordering::Relaxed) {
                 let Ok((length, client)) = socket.recv_from(&mut buffer) else { continue };
-                if let Some(reply) = answer(&buffer[..length]) {
+                if let Some(reply) = build_response(&buffer[..length]) {
                     socket.send_to(&reply, client).unwrap();
                 }
             }
@@ -56,16 +56,16 @@ impl Drop for Recursor {
 }
 
 /// Builds the response for a query. Record names are compression pointers to the question.
-fn answer(packet: &[u8]) -> Option<Vec<u8>> {
-    let (name, end) = question(packet)?;
+fn build_response(packet: &[u8]) -> Option<Vec<u8>> {
+    let (name, end) = parse_question(packet)?;
     let kind = u16::from_be_bytes([*packet.get(end)?, *packet.get(end + 1)?]);
     let (code, records): (u8, Vec<(u16, Vec<u8>)>) = match name.as_str() {
         "unknown.example" => (3, Vec::new()),
         "refused.example" => (5, Vec::new()),
-        "alias.example" => (0, vec![(CNAME, wire("real.example"))]),
+        "alias.example" => (0, vec![(CNAME, encode_name("real.example"))]),
         "many.example" => (0, (1..=8).map(|n| (A, vec![203, 0, 113, n])).collect()),
         _ if name.ends_with("in-addr.arpa") && kind == PTR => {
-            (0, vec![(PTR, wire("some.example"))])
+            (0, vec![(PTR, encode_name("some.example"))])
         }
         _ if name.ends_with(".example") && kind == A => (0, vec![(A, vec![203, 0, 113, 5])]),
         _ if name.ends_with(".example") && kind == AAAA => {
@@ -89,25 +89,25 @@ fn answer(packet: &[u8]) -> Option<Vec<u8>> {
 }
 
 /// Returns the lowercase query name and the offset of the query type.
-fn question(packet: &[u8]) -> Option<(String, usize)> {
-    let (mut at, mut labels) = (12, Vec::new());
+fn parse_question(packet: &[u8]) -> Option<(String, usize)> {
+    let (mut offset, mut labels) = (12, Vec::new());
     loop {
-        let length = usize::from(*packet.get(at)?);
-        at += 1;
+        let length = usize::from(*packet.get(offset)?);
+        offset += 1;
         if length == 0 {
-            return Some((labels.join("."), at));
+            return Some((labels.join("."), offset));
         }
-        labels.push(String::from_utf8_lossy(packet.get(at..at + length)?).to_lowercase());
-        at += length;
+        labels.push(String::from_utf8_lossy(packet.get(offset..offset + length)?).to_lowercase());
+        offset += length;
     }
 }
 
-fn wire(name: &str) -> Vec<u8> {
-    let mut wire = Vec::new();
+fn encode_name(name: &str) -> Vec<u8> {
+    let mut bytes = Vec::new();
     for label in name.split('.') {
-        wire.push(label.len() as u8);
-        wire.extend(label.as_bytes());
+        bytes.push(label.len() as u8);
+        bytes.extend(label.as_bytes());
     }
-    wire.push(0);
-    wire
+    bytes.push(0);
+    bytes
 }

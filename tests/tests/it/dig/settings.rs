@@ -2,11 +2,11 @@
 
 use product_tests::scratch::Scratch;
 
-use super::{Resolver, catalog::Catalog, skipped};
+use super::{Resolver, catalog::Catalog, skip_without_dig};
 
 #[test]
 fn honors_domain_ttl_soa_and_health_settings() {
-    if skipped() {
+    if skip_without_dig() {
         return;
     }
     let scratch = Scratch::new("dig-settings").unwrap();
@@ -27,29 +27,29 @@ dns_config {
 }
 "#;
     let resolver = Resolver::start(&scratch, "server-1", "dc1", settings);
-    let catalog = Catalog::fresh();
+    let catalog = Catalog::randomized();
     catalog.register(&resolver.agent);
-    resolver.hold(&catalog, include_str!("alternative.table"));
+    resolver.assert_table(&catalog, include_str!("alternative.table"));
     // Not in the table because Consul times out on this query.
     assert_eq!(resolver.dig("web.service.dc2.alt A").status, "NXDOMAIN");
 }
 
 #[test]
 fn a_record_limit_caps_shuffled_addresses() {
-    if skipped() {
+    if skip_without_dig() {
         return;
     }
     let scratch = Scratch::new("dig-limit").unwrap();
-    let more = "dns_config { a_record_limit = 2 }";
-    let resolver = Resolver::start(&scratch, "server-1", "dc1", more);
-    Catalog::fresh().register_many(&resolver.agent, "many", 20, true);
-    let mut seen = std::collections::BTreeSet::new();
+    let extra_hcl = "dns_config { a_record_limit = 2 }";
+    let resolver = Resolver::start(&scratch, "server-1", "dc1", extra_hcl);
+    Catalog::randomized().register_many(&resolver.agent, "many", 20, true);
+    let mut addresses = std::collections::BTreeSet::new();
     for _ in 0..20 {
         let reply = resolver.dig("many.service.consul A +tcp");
         assert_eq!((reply.answer.len(), reply.flags.as_str()), (2, "qr aa rd"));
-        seen.extend(reply.answer);
+        addresses.extend(reply.answer);
     }
-    assert!(seen.len() > 4, "the answers are not shuffled: {seen:?}");
+    assert!(addresses.len() > 4, "the answers are not shuffled: {addresses:?}");
     assert_eq!(
         resolver.dig("many.service.consul SRV +tcp").answer.len(),
         20,

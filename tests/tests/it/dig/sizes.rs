@@ -2,24 +2,24 @@
 
 use product_tests::scratch::Scratch;
 
-use super::{Resolver, catalog::Catalog, skipped};
+use super::{Resolver, catalog::Catalog, skip_without_dig};
 
 /// A query and its expected answer count, or `None` if the datagram size determines it.
-struct Size {
+struct SizeCase {
     question: &'static str,
     answers: Option<usize>,
     /// Maximum response size advertised by the client, in bytes.
-    room: usize,
+    max_bytes: usize,
 }
 
-const fn size(question: &'static str, answers: Option<usize>, room: usize) -> Size {
-    Size { question, answers, room }
+const fn size(question: &'static str, answers: Option<usize>, max_bytes: usize) -> SizeCase {
+    SizeCase { question, answers, max_bytes }
 }
 
 const ALL: Option<usize> = Some(60);
 
 /// Cases for the default `udp_answer_limit`, which gives 3 answers to a 512-byte client.
-const DEFAULT: &[Size] = &[
+const DEFAULT: &[SizeCase] = &[
     size("+noedns +ignore A", Some(3), 512),
     size("+noedns +ignore SRV", Some(3), 512),
     size("+bufsize=512 +ignore A", Some(3), 512),
@@ -34,42 +34,42 @@ const DEFAULT: &[Size] = &[
     size("+tcp +noedns SRV", ALL, 65_535),
 ];
 
-fn start(scratch: &Scratch, more: &str) -> Resolver {
-    let resolver = Resolver::start(scratch, "server-1", "dc1", more);
-    Catalog::fresh().register_many(&resolver.agent, "many", 60, true);
+fn start(scratch: &Scratch, extra_hcl: &str) -> Resolver {
+    let resolver = Resolver::start(scratch, "server-1", "dc1", extra_hcl);
+    Catalog::randomized().register_many(&resolver.agent, "many", 60, true);
     resolver
 }
 
 /// Checks every case. With `truncated`, incomplete responses must set the TC flag.
-fn hold(resolver: &Resolver, sizes: &[Size], truncated: bool) {
-    for Size { question, answers, room } in sizes {
+fn assert_sizes(resolver: &Resolver, sizes: &[SizeCase], truncated: bool) {
+    for SizeCase { question, answers, max_bytes } in sizes {
         let reply = resolver.dig(&format!("many.service.consul {question}"));
         let count = reply.answer.len();
         assert_eq!(reply.status, "NOERROR", "{question}");
-        assert!(reply.size <= *room, "{question}: {} bytes", reply.size);
+        assert!(reply.size <= *max_bytes, "{question}: {} bytes", reply.size);
         match answers {
             Some(expected) => assert_eq!(count, *expected, "{question}"),
             // The response must be full, with no space for another record.
-            None => assert!(count < 60 && reply.size + 100 > *room, "{question}: {count}"),
+            None => assert!(count < 60 && reply.size + 100 > *max_bytes, "{question}: {count}"),
         }
         let flags = if truncated && count < 60 { "qr aa tc rd" } else { "qr aa rd" };
         assert_eq!(reply.flags, flags, "{question}");
         for service in reply.answer.iter().filter(|line| line.contains(" SRV ")) {
             let target = service.rsplit(' ').next().unwrap_or_default();
-            let glued = reply.additional.iter().any(|line| line.starts_with(target));
-            assert!(glued, "{question}: no address for {target}");
+            let has_glue = reply.additional.iter().any(|line| line.starts_with(target));
+            assert!(has_glue, "{question}: no address for {target}");
         }
     }
 }
 
 #[test]
 fn responses_fit_client_buffer_size() {
-    if skipped() {
+    if skip_without_dig() {
         return;
     }
     let scratch = Scratch::new("dig-sizes").unwrap();
     let resolver = start(&scratch, "");
-    hold(&resolver, DEFAULT, false);
+    assert_sizes(&resolver, DEFAULT, false);
     // The client's buffer size and subnet are echoed.
     let edns = |options: &str| resolver.dig(&format!("many.service.consul A {options}")).edns;
     assert_eq!(edns("+bufsize=4096"), "version: 0, flags:; udp: 4096");
@@ -80,7 +80,7 @@ fn responses_fit_client_buffer_size() {
 
 #[test]
 fn enable_truncate_sets_tc_flag() {
-    if skipped() {
+    if skip_without_dig() {
         return;
     }
     let scratch = Scratch::new("dig-truncate").unwrap();
@@ -97,18 +97,18 @@ fn enable_truncate_sets_tc_flag() {
         size("+noedns A", ALL, 65_535),
         size("+noedns SRV", ALL, 65_535),
     ];
-    hold(&resolver, &limited, true);
+    assert_sizes(&resolver, &limited, true);
 }
 
 #[test]
 fn caps_non_edns_answers_at_eight_and_can_disable_compression() {
-    if skipped() {
+    if skip_without_dig() {
         return;
     }
     let scratch = Scratch::new("dig-compression").unwrap();
     let settings = "dns_config { disable_compression = true, udp_answer_limit = 20 }";
     let plain = start(&scratch, settings);
-    hold(&plain, &[size("+noedns +ignore A", Some(8), 512)], false);
+    assert_sizes(&plain, &[size("+noedns +ignore A", Some(8), 512)], false);
     let all = plain.dig("many.service.consul A +tcp +noedns");
     // Header, question, and per record a 21-byte name plus 14 bytes.
     assert_eq!((all.answer.len(), all.size), (60, 12 + 25 + 60 * (21 + 14)));

@@ -29,18 +29,18 @@ pub(super) struct Row {
 /// Parses a table.
 pub(super) fn rows(table: &str) -> Vec<Row> {
     let mut rows: Vec<Row> = Vec::new();
-    let mut open = 0;
+    let mut group_start = 0;
     for line in table.lines().filter(|line| !line.trim().is_empty() && !line.starts_with('#')) {
         match line.strip_prefix("  ") {
             Some(expected) => {
-                for row in rows.iter_mut().skip(open) {
+                for row in rows.iter_mut().skip(group_start) {
                     row.expected.push(expected.trim().to_owned());
                 }
             }
             None => {
                 // A query line after expectations starts a new group.
                 if rows.last().is_some_and(|row| !row.expected.is_empty()) {
-                    open = rows.len();
+                    group_start = rows.len();
                 }
                 rows.push(Row { question: line.trim().to_owned(), expected: Vec::new() });
             }
@@ -53,32 +53,32 @@ pub(super) fn rows(table: &str) -> Vec<Row> {
 impl Row {
     /// Returns the dig arguments with placeholders expanded.
     pub(super) fn question(&self, catalog: &Catalog) -> String {
-        catalog.fill(&self.question)
+        catalog.expand(&self.question)
     }
 
     /// Compares `reply` with the row. The error lists the missing and unexpected lines.
     pub(super) fn check(&self, reply: &Reply, catalog: &Catalog) -> Result<(), String> {
         let expected = self.expected(catalog);
-        let mut seen = vec![format!("{} {}", reply.status, reply.flags)];
+        let mut actual = vec![format!("{} {}", reply.status, reply.flags)];
         for (name, section) in [
             ("answer", &reply.answer),
             ("authority", &reply.authority),
             ("additional", &reply.additional),
         ] {
-            seen.extend(section.iter().map(|record| format!("{name} {record}")));
+            actual.extend(section.iter().map(|record| format!("{name} {record}")));
         }
-        seen.sort();
-        if seen == expected {
+        actual.sort();
+        if actual == expected {
             return Ok(());
         }
-        let only = |these: &[String], those: &[String]| -> Vec<String> {
-            these.iter().filter(|line| !those.contains(line)).cloned().collect()
+        let difference = |left: &[String], right: &[String]| -> Vec<String> {
+            left.iter().filter(|line| !right.contains(line)).cloned().collect()
         };
         Err(format!(
             "dig {}\n  missing: {:#?}\n  not expected: {:#?}",
             self.question(catalog),
-            only(&expected, &seen),
-            only(&seen, &expected)
+            difference(&expected, &actual),
+            difference(&actual, &expected)
         ))
     }
 
@@ -91,7 +91,7 @@ impl Row {
             .iter()
             .map(|line| {
                 let line = line.replace("authority SOA", &format!("authority {SOA}"));
-                catalog.fill(&line.replace("{q}", &name))
+                catalog.expand(&line.replace("{q}", &name))
             })
             .collect();
         expected.sort();

@@ -2,32 +2,32 @@
 //! old root and learns the new one.
 
 use super::{Clusters, Pair};
-use crate::peers::connect_in_the_end;
+use crate::peers::connect_with_retry;
 
-for_each_pair!(story);
+for_each_pair!(scenario);
 
-const CONFIGURATION: &str = "/v1/connect/ca/configuration";
+const CA_CONFIG_PATH: &str = "/v1/connect/ca/configuration";
 /// CA configuration with a different key size, which triggers a root rotation.
-const OTHER_KEY: &str = r#"{"Provider": "consul", "Config": {"PrivateKeyBits": 384}}"#;
+const ROTATING_CA_CONFIG: &str = r#"{"Provider": "consul", "Config": {"PrivateKeyBits": 384}}"#;
 
-fn story(pair: Pair) {
-    let Some(Clusters { pair, generator, mut dialer }) = pair.start("new-root") else { return };
-    generator.export(&["web"]);
-    generator.register("web", 80);
-    connect_in_the_end(&generator, &dialer);
-    dialer.see_imported("web", "passing");
+fn scenario(pair: Pair) {
+    let Some(Clusters { pair, acceptor, mut dialer }) = pair.start("new-root") else { return };
+    acceptor.export(&["web"]);
+    acceptor.register("web", 80);
+    connect_with_retry(&acceptor, &dialer);
+    dialer.wait_for_imported("web", "passing");
 
     dialer.agent.process.signal("STOP").unwrap();
-    generator.ask("PUT", CONFIGURATION, OTHER_KEY);
-    let roots = generator.ask("GET", "/v1/connect/ca/roots", "");
+    acceptor.request_json("PUT", CA_CONFIG_PATH, ROTATING_CA_CONFIG);
+    let roots = acceptor.request_json("GET", "/v1/connect/ca/roots", "");
     assert_eq!(roots["Roots"].as_array().map(Vec::len), Some(2), "{roots}");
     dialer = dialer.kill_and_restart();
 
-    generator.register("late", 81);
-    generator.export(&["web", "late"]);
-    dialer.see_imported("late", "passing");
-    dialer.see("/v1/peering/to-alpha", "both roots", |peering| {
+    acceptor.register("late", 81);
+    acceptor.export(&["web", "late"]);
+    dialer.wait_for_imported("late", "passing");
+    dialer.wait_for("/v1/peering/to-alpha", "both roots", |peering| {
         peering["PeerCAPems"].as_array().is_some_and(|roots| roots.len() == 2)
     });
-    Clusters { pair, generator, dialer }.nobody_panicked();
+    Clusters { pair, acceptor, dialer }.assert_no_panics();
 }

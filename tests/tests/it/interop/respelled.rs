@@ -4,27 +4,27 @@ use serde_json::json;
 
 use super::Pair;
 
-for_each_pair!(story);
+for_each_pair!(scenario);
 
-fn story(pair: Pair) {
+fn scenario(pair: Pair) {
     let Some(clusters) = pair.start("respelled") else { return };
     clusters.connect();
-    for (exporter, importer) in clusters.of_ours() {
+    for (exporter, importer) in clusters.our_sides() {
         exporter.register("web", 8080);
         let sidecar = json!({"Node": "vm", "Address": "192.0.2.7", "Service": {
             "Kind": "connect-proxy", "Service": "web-sidecar-proxy", "Port": 21_000,
             "Proxy": {"DestinationServiceName": "web"},
         }});
-        exporter.ask("PUT", "/v1/catalog/register", &sidecar.to_string());
+        exporter.request_json("PUT", "/v1/catalog/register", &sidecar.to_string());
         let proxies = format!("/v1/health/connect/web?peer={}", importer.peer);
         for name in ["web", "Web", "WEB"] {
             exporter.export(&[name]);
             // Wait for the full sync, since an importer that drops the proxy would have it briefly
             // first.
-            exporter.see_synced();
+            exporter.expect_synced();
             let id = format!("{name}-sidecar-proxy-instance-0");
-            importer.see(&proxies, &id, |rows| rows[0]["Service"]["ID"] == *id);
+            importer.wait_for(&proxies, &id, |rows| rows[0]["Service"]["ID"] == *id);
         }
     }
-    clusters.nobody_panicked();
+    clusters.assert_no_panics();
 }

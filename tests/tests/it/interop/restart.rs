@@ -3,9 +3,9 @@
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
-use product_tests::poll::{self, PATIENCE};
+use product_tests::poll::{self, WAIT_TIMEOUT};
 
-use super::mirror::see_the_same;
+use super::mirror::wait_for_convergence;
 use super::writer::Writer;
 use super::{Clusters, Pair};
 use crate::peers::Cluster;
@@ -13,46 +13,52 @@ use crate::peers::Cluster;
 const SERVICES: usize = 6;
 const INSTANCES: usize = 3;
 
-for_each_pair!(story);
+for_each_pair!(scenario);
 
-fn story(pair: Pair) {
-    let Some(Clusters { pair, mut generator, mut dialer }) = pair.start("restart") else { return };
+fn scenario(pair: Pair) {
+    let Some(Clusters { pair, mut acceptor, mut dialer }) = pair.start("restart") else { return };
     let names: Vec<String> = (0..SERVICES).map(|number| format!("service-{number}")).collect();
-    generator.export(&names);
+    acceptor.export(&names);
     dialer.export(&names);
-    crate::peers::connect_in_the_end(&generator, &dialer);
+    crate::peers::connect_with_retry(&acceptor, &dialer);
 
-    dialer = killed_while_both_are_written_to(dialer, &generator, &names);
-    generator = killed_while_both_are_written_to(generator, &dialer, &names);
-    let clusters = Clusters { pair, generator, dialer };
+    dialer = kill_under_write_load(dialer, &acceptor, &names);
+    acceptor = kill_under_write_load(acceptor, &dialer, &names);
+    let clusters = Clusters { pair, acceptor, dialer };
     for (exporter, importer) in clusters.both_ways() {
-        importer.see_state("ACTIVE");
-        see_the_same(exporter, importer, &names);
+        importer.wait_for_state("ACTIVE");
+        wait_for_convergence(exporter, importer, &names);
     }
-    clusters.nobody_panicked();
+    clusters.assert_no_panics();
 }
 
-fn killed_while_both_are_written_to(victim: Cluster, other: &Cluster, names: &[String]) -> Cluster {
+fn kill_under_write_load(victim: Cluster, other: &Cluster, names: &[String]) -> Cluster {
     let stop = AtomicBool::new(false);
     let written: [AtomicUsize; 2] = Default::default();
     std::thread::scope(|scope| {
-        for (writer, written) in [Writer::to(&victim), Writer::to(other)].into_iter().zip(&written)
+        for (writer, written) in
+            [Writer::for_cluster(&victim), Writer::for_cluster(other)].into_iter().zip(&written)
         {
             let stop = &stop;
             scope.spawn(move || write_until(stop, &writer, names, written));
         }
-        let more = || {
+        let wait_for_writes = || {
             let before = written.each_ref().map(|count| count.load(Ordering::Relaxed));
-            let grown = || {
-                let grows = |(count, before): (&AtomicUsize, usize)| {
+            let has_progressed = || {
+                let has_advanced = |(count, before): (&AtomicUsize, usize)| {
                     count.load(Ordering::Relaxed) > before + 20
                 };
-                if written.iter().zip(before).all(grows) { Ok(()) } else { Err("too few writes") }
+                if written.iter().zip(before).all(has_advanced) {
+                    Ok(())
+                } else {
+                    Err("too few writes")
+                }
             };
-            poll::until(PATIENCE, grown)
+            poll::until(WAIT_TIMEOUT, has_progressed)
         };
-        let outcome =
-            more().map(|()| victim.kill_and_restart()).and_then(|victim| more().map(|()| victim));
+        let outcome = wait_for_writes()
+            .map(|()| victim.kill_and_restart())
+            .and_then(|victim| wait_for_writes().map(|()| victim));
         stop.store(true, Ordering::Relaxed);
         outcome.unwrap()
     })

@@ -1,21 +1,21 @@
 //! Syncs hundreds of five-instance services in both directions at once, followed by many changes.
 
-use product_tests::tell;
+use product_tests::print_notice;
 
-use super::mirror::{is_the_same, see_the_same};
+use super::mirror::{assert_converged, wait_for_convergence};
 use super::writer::{Writer, in_parallel};
 use super::{Clusters, Pair};
 
 const SERVICES: usize = 500;
 const INSTANCES: usize = 5;
 
-for_each_pair!(story);
+for_each_pair!(scenario);
 
 /// peering/I-13
-fn story(pair: Pair) {
+fn scenario(pair: Pair) {
     let Some(clusters) = pair.start("many") else { return };
     let names: Vec<String> = (0..SERVICES).map(|number| format!("service-{number:03}")).collect();
-    let writers = clusters.both_ways().map(|(exporter, _)| Writer::to(exporter));
+    let writers = clusters.both_ways().map(|(exporter, _)| Writer::for_cluster(exporter));
     in_parallel(SERVICES * INSTANCES, |number| {
         let (name, instance) = (&names[number % SERVICES], number / SERVICES);
         writers.iter().for_each(|writer| writer.register(name, instance, "passing").unwrap());
@@ -24,7 +24,7 @@ fn story(pair: Pair) {
         exporter.export(&names);
     }
     clusters.connect();
-    all_the_same(&clusters, &names);
+    wait_for_both_directions(&clusters, &names);
 
     // In each group of ten services, two change health, one loses an instance and one loses all
     // instances.
@@ -40,25 +40,25 @@ fn story(pair: Pair) {
             }
         }
     });
-    all_the_same(&clusters, &names);
+    wait_for_both_directions(&clusters, &names);
 
-    let (kept, withdrawn) = names.split_at(SERVICES - SERVICES / 5);
+    let (retained, withdrawn) = names.split_at(SERVICES - SERVICES / 5);
     for (exporter, _) in clusters.both_ways() {
-        exporter.export(kept);
+        exporter.export(retained);
     }
     for (_, importer) in clusters.both_ways() {
-        withdrawn.iter().for_each(|name| importer.see_gone(name));
+        withdrawn.iter().for_each(|name| importer.wait_for_removed(name));
     }
     for (exporter, importer) in clusters.both_ways() {
-        is_the_same(exporter, importer, kept);
+        assert_converged(exporter, importer, retained);
     }
-    clusters.nobody_panicked();
+    clusters.assert_no_panics();
 }
 
-fn all_the_same(clusters: &Clusters, names: &[String]) {
+fn wait_for_both_directions(clusters: &Clusters, names: &[String]) {
     for (exporter, importer) in clusters.both_ways() {
-        let took = see_the_same(exporter, importer, names);
+        let elapsed = wait_for_convergence(exporter, importer, names);
         let (from, to) = (&exporter.agent.plan.node, &importer.agent.plan.node);
-        tell(&format!("{:?}: {from} to {to}: converged after {took:?}", clusters.pair));
+        print_notice(&format!("{:?}: {from} to {to}: converged after {elapsed:?}", clusters.pair));
     }
 }

@@ -5,60 +5,60 @@ use super::{Clusters, Pair};
 use crate::peers::Cluster;
 
 mod the_generator_deletes {
-    for_each_pair!(super::with_a_deletion_by_the_generator);
+    for_each_pair!(super::acceptor_deletes_scenario);
 }
 
 mod the_dialer_deletes {
-    for_each_pair!(super::with_a_deletion_by_the_dialer);
+    for_each_pair!(super::dialer_deletes_scenario);
 }
 
 /// peering/T-43, peering/I-1, peering/I-2, peering/I-10, peering/I-21
-fn with_a_deletion_by_the_generator(pair: Pair) {
-    let Some(clusters) = walk(pair) else { return };
-    deletion(&clusters, &clusters.generator, &clusters.dialer);
+fn acceptor_deletes_scenario(pair: Pair) {
+    let Some(clusters) = run_lifecycle(pair) else { return };
+    check_deletion(&clusters, &clusters.acceptor, &clusters.dialer);
 }
 
 /// peering/I-21
-fn with_a_deletion_by_the_dialer(pair: Pair) {
-    let Some(clusters) = walk(pair) else { return };
-    deletion(&clusters, &clusters.dialer, &clusters.generator);
+fn dialer_deletes_scenario(pair: Pair) {
+    let Some(clusters) = run_lifecycle(pair) else { return };
+    check_deletion(&clusters, &clusters.dialer, &clusters.acceptor);
 }
 
-fn walk(pair: Pair) -> Option<Clusters> {
+fn run_lifecycle(pair: Pair) -> Option<Clusters> {
     let clusters = pair.start("walk")?;
     clusters.connect();
     for (exporter, importer) in clusters.both_ways() {
-        a_service_crosses(exporter, importer, &service_of(exporter));
+        check_export_lifecycle(exporter, importer, &service_name(exporter));
     }
     Some(clusters)
 }
 
-fn service_of(exporter: &Cluster) -> String {
+fn service_name(exporter: &Cluster) -> String {
     format!("of-{}", exporter.agent.plan.node)
 }
 
-fn a_service_crosses(exporter: &Cluster, importer: &Cluster, service: &str) {
+fn check_export_lifecycle(exporter: &Cluster, importer: &Cluster, service: &str) {
     exporter.register(service, 9001);
     exporter.export(&[service]);
-    importer.see_imported(service, "passing");
+    importer.wait_for_imported(service, "passing");
     exporter.set_check(service, "fail");
-    importer.see_imported(service, "critical");
+    importer.wait_for_imported(service, "critical");
     exporter.set_check(service, "pass");
-    importer.see_imported(service, "passing");
+    importer.wait_for_imported(service, "passing");
     exporter.export(&["something-else"]);
-    importer.see_gone(service);
+    importer.wait_for_removed(service);
 }
 
-fn deletion(clusters: &Clusters, first: &Cluster, second: &Cluster) {
+fn check_deletion(clusters: &Clusters, first: &Cluster, second: &Cluster) {
     // Export in both directions so that the deletion has imports to remove on each side.
     for (exporter, importer) in clusters.both_ways() {
-        exporter.export(&[&service_of(exporter)]);
-        importer.see_imported(&service_of(exporter), "passing");
+        exporter.export(&[&service_name(exporter)]);
+        importer.wait_for_imported(&service_name(exporter), "passing");
     }
     first.delete_peering();
-    second.see_state("TERMINATED");
+    second.wait_for_state("TERMINATED");
     for (exporter, importer) in clusters.both_ways() {
-        importer.see_gone(&service_of(exporter));
+        importer.wait_for_removed(&service_name(exporter));
     }
-    clusters.nobody_panicked();
+    clusters.assert_no_panics();
 }

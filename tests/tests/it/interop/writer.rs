@@ -14,7 +14,7 @@ pub(super) struct Writer {
 }
 
 impl Writer {
-    pub(super) fn to(cluster: &Cluster) -> Self {
+    pub(super) fn for_cluster(cluster: &Cluster) -> Self {
         let plan = &cluster.agent.plan;
         Self { node: plan.node.clone(), port: plan.http }
     }
@@ -30,7 +30,7 @@ impl Writer {
         let id = format!("{service}-{instance}");
         let check = |name: &str, status: &str| json!({ "CheckID": format!("{id}-{name}"), "Name": name, "Status": status, "ServiceID": id });
         let body = json!({
-            "Node": self.node_of(instance),
+            "Node": self.node_name(instance),
             "Address": format!("10.0.0.{instance}"),
             "NodeMeta": { "rack": format!("r{instance}") },
             "Service": {
@@ -49,11 +49,11 @@ impl Writer {
 
     pub(super) fn deregister(&self, service: &str, instance: usize) -> Result<(), String> {
         let id = format!("{service}-{instance}");
-        let body = json!({ "Node": self.node_of(instance), "ServiceID": id });
+        let body = json!({ "Node": self.node_name(instance), "ServiceID": id });
         self.put("/v1/catalog/deregister", &body)
     }
 
-    fn node_of(&self, instance: usize) -> String {
+    fn node_name(&self, instance: usize) -> String {
         format!("{}-{instance}", self.node)
     }
 
@@ -68,12 +68,12 @@ impl Writer {
 
 /// Runs a closure for each number in `0..count` on several threads, since Consul takes milliseconds
 /// per write.
-pub(super) fn in_parallel(count: usize, each: impl Fn(usize) + Sync) {
+pub(super) fn in_parallel(count: usize, task: impl Fn(usize) + Sync) {
     const THREADS: usize = 8;
     std::thread::scope(|scope| {
         for first in 0..THREADS {
-            let each = &each;
-            scope.spawn(move || (first..count).step_by(THREADS).for_each(each));
+            let task = &task;
+            scope.spawn(move || (first..count).step_by(THREADS).for_each(task));
         }
     });
 }

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use product_tests::agent::Agent;
-use product_tests::poll::{self, PATIENCE};
+use product_tests::poll::{self, WAIT_TIMEOUT};
 use product_tests::scratch::Scratch;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 
@@ -23,7 +23,7 @@ fn setup(purpose: &str) -> (Scratch, Agent) {
 
 fn pid_in(scratch: &Scratch, file: &str) -> Pid {
     let read = || std::fs::read_to_string(scratch.path(file)).ok()?.trim().parse().ok();
-    Pid::from_raw(poll::until(PATIENCE, || read().ok_or(file)).unwrap()).unwrap()
+    Pid::from_raw(poll::until(WAIT_TIMEOUT, || read().ok_or(file)).unwrap()).unwrap()
 }
 
 fn is_running(pid: Pid) -> bool {
@@ -31,37 +31,37 @@ fn is_running(pid: Pid) -> bool {
     stat.is_ok_and(|stat| !stat.contains(") Z "))
 }
 
-fn ends(pid: Pid, why: &str) {
-    poll::until(PATIENCE, || if is_running(pid) { Err(why) } else { Ok(()) }).unwrap();
+fn wait_for_exit(pid: Pid, context: &str) {
+    poll::until(WAIT_TIMEOUT, || if is_running(pid) { Err(context) } else { Ok(()) }).unwrap();
 }
 
 #[test]
 fn all_job_processes_end_however_lock_exits() {
     let (scratch, agent) = setup("lock-job");
-    for how in ["lost", "TERM", "INT", "HUP", "KILL", "group", "supervisor"] {
+    for cause in ["lost", "TERM", "INT", "HUP", "KILL", "group", "supervisor"] {
         let job = format!(
-            "echo $PPID > {how}.0; (setsid sh worker {how}.1 &); cd . && sh worker {how}.2 | cat"
+            "echo $PPID > {cause}.0; (setsid sh worker {cause}.1 &); cd . && sh worker {cause}.2 | cat"
         );
-        let mut holder = lock(&scratch, &agent, how, &[how, &job]);
-        let processes = [0, 1, 2].map(|number| pid_in(&scratch, &format!("{how}.{number}")));
+        let mut holder = lock(&scratch, &agent, cause, &[cause, &job]);
+        let processes = [0, 1, 2].map(|number| pid_in(&scratch, &format!("{cause}.{number}")));
         let command = Pid::from_raw(holder.id().cast_signed()).unwrap();
-        match how {
-            "lost" => drop(agent.ask("DELETE", "/v1/kv/lost/.lock", "").unwrap()),
+        match cause {
+            "lost" => drop(agent.request_json("DELETE", "/v1/kv/lost/.lock", "").unwrap()),
             "group" => kill_process_group(command, Signal::KILL).unwrap(),
             "supervisor" => kill_process(processes[0], Signal::KILL).unwrap(),
             signal => holder.signal(signal).unwrap(),
         }
-        let status = holder.wait(PATIENCE).unwrap();
+        let status = holder.wait(WAIT_TIMEOUT).unwrap();
         for pid in processes {
             // A command that exits by itself has released the lock, so the job must be gone.
-            assert!(status.code().is_none() || !is_running(pid), "{how}: {}", holder.log());
-            ends(pid, how);
+            assert!(status.code().is_none() || !is_running(pid), "{cause}: {}", holder.log());
+            wait_for_exit(pid, cause);
         }
         let is_reported = holder.log().contains("The lock was lost");
         assert_eq!(
             (is_reported, status.code() == Some(1)),
-            (how == "lost", how == "lost"),
-            "{how}"
+            (cause == "lost", cause == "lost"),
+            "{cause}"
         );
     }
 }
@@ -72,7 +72,7 @@ fn finished_job_leaves_only_daemons_running() {
     let job = "sh worker background & setsid sh worker daemon & \
                until [ -s background ] && [ -s daemon ]; do sleep 0.02; done";
     let mut holder = lock(&scratch, &agent, "holder", &["jobs/x", job]);
-    assert!(holder.wait(PATIENCE).unwrap().success(), "{}", holder.log());
+    assert!(holder.wait(WAIT_TIMEOUT).unwrap().success(), "{}", holder.log());
     assert!(holder.log().contains("Terminated background processes"), "{}", holder.log());
     assert!(!is_running(pid_in(&scratch, "background")));
     let daemon = pid_in(&scratch, "daemon");
@@ -86,8 +86,8 @@ fn lock_lost_as_job_exits_is_a_failure() {
     for holders in ["-n=1", "-n=2"] {
         let binary = consul();
         let job = [binary.to_str().unwrap(), "kv", "delete", "-recurse", "jobs"];
-        let done = agent.cli(&[&["lock", "-shell=false", holders, "jobs/x"], &job[..]].concat());
-        assert_eq!(done.unwrap().status.code(), Some(1), "{holders}");
+        let output = agent.cli(&[&["lock", "-shell=false", holders, "jobs/x"], &job[..]].concat());
+        assert_eq!(output.unwrap().status.code(), Some(1), "{holders}");
     }
 }
 
@@ -100,9 +100,9 @@ fn job_can_read_from_terminal() {
     let mut command = agent::consul(Path::new("sh"));
     command.args(["-c", line]).env("CONSUL", consul()).env("SHELL", "/bin/sh");
     command.env("CONSUL_HTTP_ADDR", format!("127.0.0.1:{}", agent.plan.http));
-    command.current_dir(scratch.folder());
+    command.current_dir(scratch.dir());
     let mut terminal = scratch.spawn("terminal", command).unwrap();
-    assert!(terminal.wait(PATIENCE).unwrap().success(), "{}", terminal.log());
+    assert!(terminal.wait(WAIT_TIMEOUT).unwrap().success(), "{}", terminal.log());
     assert_eq!(std::fs::read_to_string(scratch.path("typed")).unwrap(), "a b\n");
 }
 
@@ -113,7 +113,7 @@ fn terminating_watch_kills_all_handler_processes() {
     let watch = start(&scratch, agent.plan.http, "watch", &args);
     let handler = pid_in(&scratch, "handler");
     watch.signal("TERM").unwrap();
-    ends(handler, "the handler's child is still running");
+    wait_for_exit(handler, "the handler's child is still running");
 }
 
 #[test]
@@ -124,7 +124,7 @@ fn interrupted_job_counts_as_failed_child() {
         ("supervisor", "kill -TERM $PPID; sh worker rest", "its supervisor was terminated"),
     ] {
         let mut holder = lock(&scratch, &agent, name, &["-child-exit-code", name, job]);
-        assert_eq!(holder.wait(PATIENCE).unwrap().code(), Some(2), "{}", holder.log());
+        assert_eq!(holder.wait(WAIT_TIMEOUT).unwrap().code(), Some(2), "{}", holder.log());
         assert!(holder.log().contains(message), "{}", holder.log());
     }
 }

@@ -4,7 +4,7 @@ use product_tests::random::Random;
 use serde_json::{Map, Value, json};
 
 /// Names that exist as both a role and a policy.
-pub(super) const LINKED: [&str; 4] = ["web", "team-web", "team-", "42"];
+pub(super) const EXISTING_NAMES: [&str; 4] = ["web", "team-web", "team-", "42"];
 /// An existing policy with a slash in its name.
 pub(super) const NESTED_POLICY: &str = "team/web";
 
@@ -100,7 +100,7 @@ impl Grammar {
     }
 
     /// Picks from `usual` nine times out of ten, and otherwise from `rare`.
-    fn mostly<T: Clone>(&mut self, usual: &[T], rare: &[T]) -> T {
+    fn pick_biased<T: Clone>(&mut self, usual: &[T], rare: &[T]) -> T {
         let choices = if self.one_in(10) { rare } else { usual };
         self.pick(choices)
     }
@@ -108,7 +108,7 @@ impl Grammar {
     fn scalar(&mut self) -> Value {
         let usual = json!(["web", "web", "Web", "db", "", "a", "not", "é", 42, 42.9, -0.5, true]);
         let rare = json!([null, null, null, 9_007_199_254_740_993_u64, 1e30, {}, []]);
-        self.mostly(usual.as_array().unwrap(), rare.as_array().unwrap())
+        self.pick_biased(usual.as_array().unwrap(), rare.as_array().unwrap())
     }
 
     fn list(&mut self) -> Value {
@@ -128,14 +128,14 @@ impl Grammar {
     /// Generates a selector. One in five has a character deleted or a fragment inserted.
     fn selector(&mut self) -> String {
         let mut chars: Vec<char> = self.expression(2).chars().collect();
-        let at = self.0.below(chars.len() as u64) as usize;
+        let index = self.0.below(chars.len() as u64) as usize;
         let fragments = ["(", ")", "\"", "`", "[", "]", ".", " ", " not ", " in ", "\\", "-", "0"];
         match self.0.below(10) {
             0 => {
-                chars.remove(at);
+                chars.remove(index);
             }
             1 => {
-                let rest = chars.split_off(at);
+                let rest = chars.split_off(index);
                 chars.extend(self.pick(&fragments).chars().chain(rest));
             }
             _ => {}
@@ -144,12 +144,12 @@ impl Grammar {
     }
 
     fn expression(&mut self, depth: u32) -> String {
-        let space = self.mostly(&[" "], &["  ", "\t", "\n", " ", ""]);
+        let space = self.pick_biased(&[" "], &["  ", "\t", "\n", " ", ""]);
         match if depth == 0 { 7 } else { self.0.below(8) } {
             0 | 1 => format!("not{space}{}", self.expression(depth - 1)),
             2 => format!("({})", self.expression(depth - 1)),
             3 | 4 => {
-                let word = self.mostly(&["and", "or"], &["and", "or", "AND", "&&"]);
+                let word = self.pick_biased(&["and", "or"], &["and", "or", "AND", "&&"]);
                 let (left, right) = (self.expression(depth - 1), self.expression(depth - 1));
                 format!("{left} {word}{space}{right}")
             }
@@ -160,11 +160,11 @@ impl Grammar {
     fn comparison(&mut self) -> String {
         let strings = ["value.a", "value.b", "value[\"x-y\"]", "value[ `a` ]", "value.first"];
         let collections = ["value", "list", "list.g", "list.h", "list[\"g\"]"];
-        let odd =
+        let unusual =
             ["value.none", "list.none", "value.A", "value.a.b", "list.g.0", "Value", "value[\"\"]"];
         let not = self.pick(&["", "not "]);
         let is_string = self.one_in(2) != self.one_in(20);
-        let field = self.mostly(if is_string { &strings } else { &collections }, &odd);
+        let field = self.pick_biased(if is_string { &strings } else { &collections }, &unusual);
         let value = self.literal();
         match (self.0.below(4), is_string != self.one_in(20)) {
             (0, _) => format!("{value} {not}in {field}"),
@@ -220,7 +220,8 @@ impl Grammar {
         add("iat", !self.one_in(3), json!(self.pick(&starts)));
         add("nbf", self.one_in(3), json!(self.pick(&starts)));
         add("exp", !self.one_in(4), json!(self.pick(&[-120, -30, 100, 100, 3_000, 9_000])));
-        let issuer = self.mostly(&[json!("PROVIDER")], &[json!("other"), json!(5), Value::Null]);
+        let issuer =
+            self.pick_biased(&[json!("PROVIDER")], &[json!("other"), json!(5), Value::Null]);
         add("iss", !self.one_in(10), issuer);
         let audiences =
             json!(["consul", "consul", ["x", "consul"], "x", [], 5, null, ["consul", 5]]);
@@ -229,16 +230,16 @@ impl Grammar {
         add(
             "sub",
             self.one_in(3),
-            self.mostly(&[json!("ann")], &[json!(5), json!([]), Value::Null]),
+            self.pick_biased(&[json!("ann")], &[json!(5), json!([]), Value::Null]),
         );
         let is_odd = self.one_in(8);
-        let odd = [
+        let unusual = [
             ("EXP", json!(-500)),
             ("Aud", json!("x")),
             ("exp", json!("9999999999")),
             ("jti", json!(5)),
         ];
-        let (name, value) = self.pick(&odd);
+        let (name, value) = self.pick(&unusual);
         add(name, is_odd, value);
         json!({"method": method, "claims": claims, "is_odd": is_odd})
     }

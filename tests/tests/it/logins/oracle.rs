@@ -10,7 +10,7 @@ use std::{
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use product_tests::{
-    agent::{Agent, Plan},
+    agent::{Agent, AgentSpec},
     poll,
     scratch::Scratch,
 };
@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 
 use super::{
     Decisions,
-    grammar::{Corpus, LINKED, NESTED_POLICY, mapping_method, token_claims, token_methods},
+    grammar::{Corpus, EXISTING_NAMES, NESTED_POLICY, mapping_method, token_claims, token_methods},
 };
 
 const SETTINGS: &str = r#"
@@ -70,16 +70,16 @@ fn start_provider(key: &KeyPair) -> String {
 }
 
 impl Oracle {
-    fn put(&self, what: &str, body: &Value) -> Result<Value, String> {
-        self.agent.ask("PUT", &format!("/v1/acl/{what}"), &body.to_string())
+    fn put(&self, resource: &str, body: &Value) -> Result<Value, String> {
+        self.agent.request_json("PUT", &format!("/v1/acl/{resource}"), &body.to_string())
     }
 
-    fn method(&self, name: &str, config: &Value) {
+    fn create_method(&self, name: &str, config: &Value) {
         self.put("auth-method", &json!({"Name": name, "Type": "jwt", "Config": config})).unwrap();
     }
 
     /// Creates a binding rule and returns `true` if it is accepted.
-    fn rule(&self, method: &str, kind: &str, name: &str, selector: &str) -> bool {
+    fn try_create_rule(&self, method: &str, kind: &str, name: &str, selector: &str) -> bool {
         let rule =
             json!({"AuthMethod": method, "BindType": kind, "BindName": name, "Selector": selector});
         let response = self.agent.request("PUT", "/v1/acl/binding-rule", &rule.to_string());
@@ -118,11 +118,13 @@ impl Oracle {
 
 pub(super) fn decide(binary: &Path, corpus: &Corpus) -> Decisions {
     let scratch = Scratch::new("logins").unwrap();
-    let plan = Plan { more: SETTINGS.to_owned(), ..Plan::new(binary, "oracle", "dc1") };
+    let plan =
+        AgentSpec { extra_hcl: SETTINGS.to_owned(), ..AgentSpec::new(binary, "oracle", "dc1") };
     let agent = Agent::start(&scratch, plan).unwrap();
     let oracle = Oracle { agent, key: KeyPair::generate_for(&PKCS_ED25519).unwrap() };
-    poll::until(poll::PATIENCE, || oracle.put("policy", &json!({"Name": NESTED_POLICY}))).unwrap();
-    for name in LINKED {
+    poll::until(poll::WAIT_TIMEOUT, || oracle.put("policy", &json!({"Name": NESTED_POLICY})))
+        .unwrap();
+    for name in EXISTING_NAMES {
         oracle.put("policy", &json!({"Name": name})).unwrap();
         oracle.put("role", &json!({"Name": name})).unwrap();
     }
@@ -130,10 +132,10 @@ pub(super) fn decide(binary: &Path, corpus: &Corpus) -> Decisions {
     let mut decisions = Decisions::default();
     for (batch, selectors) in corpus.selectors.chunks(BATCH).enumerate() {
         let method = format!("selectors-{batch}");
-        oracle.method(&method, &mapping_method(&key));
-        let store = |(at, selector): (usize, &String)| {
-            let service = format!("s{at}");
-            oracle.rule(&method, "service", &service, selector).then_some(service)
+        oracle.create_method(&method, &mapping_method(&key));
+        let store = |(index, selector): (usize, &String)| {
+            let service = format!("s{index}");
+            oracle.try_create_rule(&method, "service", &service, selector).then_some(service)
         };
         let services: Vec<Option<String>> = selectors.iter().enumerate().map(store).collect();
         let logins = oracle.log_in_each(&method, &corpus.claims);
@@ -147,19 +149,19 @@ pub(super) fn decide(binary: &Path, corpus: &Corpus) -> Decisions {
             decisions.selectors.push(service.map(matches).unwrap_or_default());
         }
     }
-    for (at, (kind, name)) in corpus.names.iter().enumerate() {
-        let method = format!("names-{at}");
-        oracle.method(&method, &mapping_method(&key));
-        oracle.rule(&method, kind, name, "");
+    for (index, (kind, name)) in corpus.names.iter().enumerate() {
+        let method = format!("names-{index}");
+        oracle.create_method(&method, &mapping_method(&key));
+        oracle.try_create_rule(&method, kind, name, "");
         let logins = oracle.log_in_each(&method, &corpus.claims).into_iter();
         decisions
             .names
             .push(logins.map(|mut names| names.pop_first().unwrap_or_default()).collect());
     }
     let provider = start_provider(&oracle.key);
-    for (at, config) in token_methods(&key, &provider).iter().enumerate() {
-        oracle.method(&format!("tokens-{at}"), config);
-        assert!(oracle.rule(&format!("tokens-{at}"), "service", "web", ""));
+    for (index, config) in token_methods(&key, &provider).iter().enumerate() {
+        oracle.create_method(&format!("tokens-{index}"), config);
+        assert!(oracle.try_create_rule(&format!("tokens-{index}"), "service", "web", ""));
     }
     for case in &corpus.tokens {
         let claims = token_claims(case, &provider, now());

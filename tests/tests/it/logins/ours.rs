@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::{
     Decisions,
-    grammar::{Corpus, LINKED, NESTED_POLICY, mapping_method, token_claims, token_methods},
+    grammar::{Corpus, EXISTING_NAMES, NESTED_POLICY, mapping_method, token_claims, token_methods},
 };
 
 const NOW: i64 = 1_800_000_000;
@@ -15,7 +15,7 @@ const PROVIDER: &str = "https://provider.example";
 
 fn method(config: &Value) -> Method {
     let method = json!({"Name": "m", "Type": "jwt", "Config": config});
-    Method::validated(&serde_json::from_value::<AuthMethod>(method).unwrap()).unwrap()
+    Method::parse_strict(&serde_json::from_value::<AuthMethod>(method).unwrap()).unwrap()
 }
 
 fn identify(method: &Method, claims: &Value) -> Option<Attributes> {
@@ -29,17 +29,17 @@ fn identify(method: &Method, claims: &Value) -> Option<Attributes> {
 fn rule(method: &Method, kind: &str, name: &str, selector: &str) -> Option<BindingRule> {
     let rule = json!({"ID": "", "AuthMethod": "m", "BindType": kind, "BindName": name, "Selector": selector});
     let rule = serde_json::from_value(rule).unwrap();
-    check_binding_rule(&rule, method.blank()).is_ok().then_some(rule)
+    check_binding_rule(&rule, method.blank_attributes()).is_ok().then_some(rule)
 }
 
 /// Returns the name that a rule binds. Like a server, it drops links to nonexistent roles and
 /// policies.
-fn bound(rule: Option<&BindingRule>, caller: Option<&Attributes>) -> Option<String> {
+fn bound_name(rule: Option<&BindingRule>, caller: Option<&Attributes>) -> Option<String> {
     let Binding { grants, roles } = bind([rule?], caller?, &"dc1".into()).ok()?;
     let services = grants.service_identities.iter().map(|identity| &*identity.service_name);
     let nodes = grants.node_identities.iter().map(|identity| &*identity.node_name);
     let links = roles.iter().chain(&grants.policies).map(|link| &*link.name);
-    let links = links.filter(|name| LINKED.contains(name) || *name == NESTED_POLICY);
+    let links = links.filter(|name| EXISTING_NAMES.contains(name) || *name == NESTED_POLICY);
     services.chain(nodes).chain(links).next().map(str::to_owned)
 }
 
@@ -53,12 +53,13 @@ pub(super) fn decide(corpus: &Corpus) -> Decisions {
     let callers: Vec<Option<Attributes>> = corpus.claims.iter().map(caller).collect();
     let matches = |selector: &String| {
         let Some(rule) = rule(&mapping, "service", "web", selector) else { return String::new() };
-        let matches = callers.iter().map(|caller| bound(Some(&rule), caller.as_ref()).is_some());
+        let matches =
+            callers.iter().map(|caller| bound_name(Some(&rule), caller.as_ref()).is_some());
         matches.map(|matches| if matches { '1' } else { '0' }).collect()
     };
     let names = |(kind, name): &(String, String)| {
         let rule = rule(&mapping, kind, name, "");
-        let names = callers.iter().map(|caller| bound(rule.as_ref(), caller.as_ref()));
+        let names = callers.iter().map(|caller| bound_name(rule.as_ref(), caller.as_ref()));
         names.map(Option::unwrap_or_default).collect()
     };
     let methods: Vec<Method> = token_methods("key", PROVIDER).iter().map(method).collect();

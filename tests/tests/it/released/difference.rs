@@ -3,20 +3,20 @@
 use serde_json::{Map, Value};
 
 /// Fields omitted from recordings because they vary between runs.
-const OF_THE_RUN: [&str; 7] =
+const VOLATILE_FIELDS: [&str; 7] =
     ["Index", "CreateIndex", "ModifyIndex", "LockIndex", "Output", "State", "StreamStatus"];
 
 /// Describes the first difference with its path, such as `[0].Node was "a" and is "b"`.
-pub(super) fn difference(recorded: &Value, answered: &Value) -> Option<String> {
-    match (recorded, answered) {
-        (Value::Object(recorded), Value::Object(answered)) => in_object(recorded, answered),
-        (Value::Array(recorded), Value::Array(answered)) if recorded.len() == answered.len() => {
-            recorded.iter().zip(answered).enumerate().find_map(|(at, (recorded, answered))| {
-                difference(recorded, answered).map(|rest| format!("[{at}]{rest}"))
+pub(super) fn difference(recorded: &Value, actual: &Value) -> Option<String> {
+    match (recorded, actual) {
+        (Value::Object(recorded), Value::Object(actual)) => object_difference(recorded, actual),
+        (Value::Array(recorded), Value::Array(actual)) if recorded.len() == actual.len() => {
+            recorded.iter().zip(actual).enumerate().find_map(|(index, (recorded, actual))| {
+                difference(recorded, actual).map(|rest| format!("[{index}]{rest}"))
             })
         }
-        _ if recorded == answered => None,
-        _ => Some(format!(" was {recorded} and is {answered}")),
+        _ if recorded == actual => None,
+        _ => Some(format!(" was {recorded} and is {actual}")),
     }
 }
 
@@ -32,17 +32,17 @@ pub(super) fn remove_indexes(value: &mut Value) {
     }
 }
 
-fn in_object(recorded: &Map<String, Value>, answered: &Map<String, Value>) -> Option<String> {
+fn object_difference(recorded: &Map<String, Value>, actual: &Map<String, Value>) -> Option<String> {
     let changed = recorded.iter().find_map(|(key, value)| {
-        let rest = match answered.get(key) {
-            Some(answered) => difference(value, answered)?,
+        let rest = match actual.get(key) {
+            Some(actual) => difference(value, actual)?,
             None => " is missing".to_owned(),
         };
         Some(format!(".{key}{rest}"))
     });
     changed.or_else(|| {
-        let mut new = answered.iter().filter(|(key, _)| !recorded.contains_key(*key));
-        new.find(|(key, _)| !OF_THE_RUN.contains(&key.as_str()))
+        let mut new = actual.iter().filter(|(key, _)| !recorded.contains_key(*key));
+        new.find(|(key, _)| !VOLATILE_FIELDS.contains(&key.as_str()))
             .map(|(key, value)| format!(".{key} is new: {value}"))
     })
 }
@@ -50,7 +50,7 @@ fn in_object(recorded: &Map<String, Value>, answered: &Map<String, Value>) -> Op
 #[test]
 fn reports_first_difference_and_ignores_volatile_fields() {
     let recorded = json(r#"[{ "Node": "a", "Meta": null, "Tags": ["x"] }]"#);
-    for (answered, expected) in [
+    for (actual, expected) in [
         (r#"[{ "Node": "a", "Meta": null, "Tags": ["x"], "ModifyIndex": 7 }]"#, None),
         (
             r#"[{ "Node": "b", "Meta": null, "Tags": ["x"] }]"#,
@@ -64,7 +64,7 @@ fn reports_first_difference_and_ignores_volatile_fields() {
         ),
         ("null", Some(r#" was [{"Node":"a","Meta":null,"Tags":["x"]}] and is null"#)),
     ] {
-        assert_eq!(difference(&recorded, &json(answered)).as_deref(), expected, "{answered}");
+        assert_eq!(difference(&recorded, &json(actual)).as_deref(), expected, "{actual}");
     }
 }
 

@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use product_tests::agent::{Agent, Plan};
+use product_tests::agent::{Agent, AgentSpec};
 use product_tests::peers::{self, Cluster};
-use product_tests::poll::{self, PATIENCE};
+use product_tests::poll::{self, WAIT_TIMEOUT};
 use product_tests::scratch::Scratch;
 use serde_json::Value;
 
-use super::data;
+use super::data_dir;
 use super::facts::{self, Surface};
 
 /// Total time for which reads are repeated while they lack an expected fact.
@@ -21,14 +21,17 @@ const TOKEN: &str = "5a3b1e00-0000-4000-8000-0000000000aa";
 
 pub(super) fn run(binary: &Path, routes: &[String], expected: &Surface, surface: &mut Surface) {
     let scratch = Scratch::new("surface").unwrap();
-    for file in std::fs::read_dir(data().join("files")).unwrap().map(Result::unwrap) {
-        std::fs::copy(file.path(), scratch.folder().join(file.file_name())).unwrap();
+    for file in std::fs::read_dir(data_dir().join("files")).unwrap().map(Result::unwrap) {
+        std::fs::copy(file.path(), scratch.dir().join(file.file_name())).unwrap();
     }
-    let start = |node: &str, more: &str| {
-        let plan = Plan { more: more.to_owned(), ..Plan::new(binary, node, &format!("dc-{node}")) };
+    let start = |node: &str, extra_hcl: &str| {
+        let plan = AgentSpec {
+            extra_hcl: extra_hcl.to_owned(),
+            ..AgentSpec::new(binary, node, &format!("dc-{node}"))
+        };
         let agent = Agent::start(&scratch, plan)?;
         let has_root = |roots: &Value| roots["Roots"][0]["Active"] == true;
-        agent.await_json("/v1/connect/ca/roots", PATIENCE, "a CA", has_root).map(|_| agent)
+        agent.await_json("/v1/connect/ca/roots", WAIT_TIMEOUT, "a CA", has_root).map(|_| agent)
     };
     let telemetry = r#"telemetry { prometheus_retention_time = "1h" }"#;
     let local = Cluster { agent: start("local", telemetry).unwrap(), peer: "east" };
@@ -36,7 +39,7 @@ pub(super) fn run(binary: &Path, routes: &[String], expected: &Surface, surface:
     peers::connect(&remote, &local);
     remote.register("shop", 80);
     remote.export(&["shop"]);
-    local.see_imported("shop", "passing");
+    local.wait_for_imported("shop", "passing");
 
     for path in routes {
         let response = local.agent.request("OPTIONS", path, "").unwrap();
@@ -68,7 +71,7 @@ impl<'a> Script<'a> {
     }
 
     fn run(mut self, name: &str, surface: &mut Surface) {
-        let text = std::fs::read_to_string(data().join(name)).unwrap();
+        let text = std::fs::read_to_string(data_dir().join(name)).unwrap();
         for line in text.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
             let retry = self.deadline.saturating_duration_since(Instant::now());
             let retry = if line.starts_with("GET ") { retry } else { Duration::ZERO };
@@ -91,7 +94,7 @@ impl<'a> Script<'a> {
         let output = match verb {
             "await" => {
                 let contains = |value: &Value| value.to_string().contains(body);
-                self.agent.await_json(path, PATIENCE, body, contains).unwrap();
+                self.agent.await_json(path, WAIT_TIMEOUT, body, contains).unwrap();
                 None
             }
             "consul" => {

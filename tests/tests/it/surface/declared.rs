@@ -40,7 +40,7 @@ pub(super) fn settings(sources: &Path, surface: &mut Surface) {
             ("reloadable", is_effective && !reload.is_empty()),
             (flag, !flag.is_empty()),
         ];
-        let facts = facts.into_iter().filter(|(_, holds)| *holds);
+        let facts = facts.into_iter().filter(|(_, applies)| *applies);
         surface.add(&format!("setting {key}"), facts.map(|(fact, _)| fact.to_owned()));
     }
 }

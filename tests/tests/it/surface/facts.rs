@@ -92,14 +92,14 @@ pub(super) fn fields(path: &str, value: &Value, found: &mut BTreeSet<String>) {
 
 #[test]
 fn detects_removed_and_retyped_fields_but_not_added_ones() {
-    let of = |value: Value| {
+    let surface_of = |value: Value| {
         let (mut surface, mut found) = (Surface::default(), BTreeSet::new());
         fields("", &value, &mut found);
         surface.add("GET /", found);
         surface
     };
-    let old = of(serde_json::json!([{"Gone": null, "Kept": null, "Port": 1}]));
-    let new = of(serde_json::json!([{"Kept": [], "Port": "1", "New": 2}]));
+    let old = surface_of(serde_json::json!([{"Gone": null, "Kept": null, "Port": 1}]));
+    let new = surface_of(serde_json::json!([{"Kept": [], "Port": "1", "New": 2}]));
     assert_eq!(old.without(&new).to_string(), "GET /\t[].Gone\t[].Port:number\n");
     assert_eq!(Surface::parse(&old.to_string()), old);
 }

@@ -2,10 +2,10 @@
 
 use std::net::{Ipv4Addr, TcpListener};
 
-use product_tests::poll::{self, PATIENCE};
+use product_tests::poll::{self, WAIT_TIMEOUT};
 use product_tests::project;
 
-use super::{holds, page};
+use super::{assert_page_passes, page};
 
 /// A sample snapshot archive from the state store's tests.
 struct Archive {
@@ -15,52 +15,52 @@ struct Archive {
     server: &'static str,
     peers: &'static [&'static str],
     /// Loopback port that the restored cluster dials, if it is a dialer.
-    dials: Option<u16>,
+    dial_port: Option<u16>,
 }
 
-const ACCEPTS: Archive = Archive {
+const ACCEPTOR: Archive = Archive {
     name: "",
     datacenter: "amber",
     server: "one",
     peers: &["basalt", "unused"],
-    dials: None,
+    dial_port: None,
 };
-const DIALS: Archive =
-    Archive { name: "", datacenter: "basalt", server: "two", peers: &["amber"], dials: None };
+const DIALER: Archive =
+    Archive { name: "", datacenter: "basalt", server: "two", peers: &["amber"], dial_port: None };
 
 #[test]
 fn passes_after_restoring_1_16_acceptor() {
-    holds_after(&Archive { name: "1.16-accepts", ..ACCEPTS });
+    assert_passes_after_restore(&Archive { name: "1.16-accepts", ..ACCEPTOR });
 }
 
 #[test]
 fn passes_after_restoring_1_16_dialer() {
-    holds_after(&Archive { name: "1.16-dials", dials: Some(30_405), ..DIALS });
+    assert_passes_after_restore(&Archive { name: "1.16-dials", dial_port: Some(30_405), ..DIALER });
 }
 
 #[test]
 fn passes_after_restoring_1_22_acceptor() {
-    holds_after(&Archive { name: "1.22-accepts", ..ACCEPTS });
+    assert_passes_after_restore(&Archive { name: "1.22-accepts", ..ACCEPTOR });
 }
 
 #[test]
 fn passes_after_restoring_1_22_dialer() {
-    holds_after(&Archive { name: "1.22-dials", dials: Some(24_505), ..DIALS });
+    assert_passes_after_restore(&Archive { name: "1.22-dials", dial_port: Some(24_505), ..DIALER });
 }
 
-fn holds_after(archive: &Archive) {
+fn assert_passes_after_restore(archive: &Archive) {
     // Hold the port so that the restored cluster cannot dial an unrelated process.
-    let _peer = archive.dials.map(|port| {
-        let listener = poll::until(PATIENCE, || TcpListener::bind((Ipv4Addr::LOCALHOST, port)));
+    let _peer = archive.dial_port.map(|port| {
+        let listener = poll::until(WAIT_TIMEOUT, || TcpListener::bind((Ipv4Addr::LOCALHOST, port)));
         listener.unwrap_or_else(|error| panic!("port {port}: {error}"))
     });
-    let moving_in = moving_in(archive);
+    let migration_section = migration_section(archive);
     let mut page = page();
     for (from, to) in [
         // The cluster keeps the name of its datacenter.
         (" dc1 dc2 ", " dc2 "),
         ("datacenter = \"dc1\"", &format!("datacenter = {:?}", archive.datacenter)),
-        ("## Register a service on each side\n", &moving_in),
+        ("## Register a service on each side\n", &migration_section),
         // The snapshot has services that the page does not show.
         (
             "```text\nbackend-service\nbackend-service-sidecar-proxy\nconsul\n```",
@@ -70,12 +70,12 @@ fn holds_after(archive: &Archive) {
         assert_eq!(page.matches(from).count(), 1, "{from:?} in the walkthrough");
         page = page.replace(from, to);
     }
-    holds(page);
+    assert_page_passes(page);
 }
 
 /// Returns the steps that restore the snapshot and remove the old server, its services and its
 /// peerings.
-fn moving_in(archive: &Archive) -> String {
+fn migration_section(archive: &Archive) -> String {
     let path = format!("crates/pure/state/tests/archives/{}.snap", archive.name);
     let path = project::root().join(path);
     let mut steps = vec![
@@ -83,8 +83,8 @@ fn moving_in(archive: &Archive) -> String {
         (format!("consul force-leave {}", archive.server), String::new()),
     ];
     steps.extend(archive.peers.iter().map(|peer| {
-        let said = format!("Successfully submitted peering connection, {peer}, for deletion");
-        (format!("consul peering delete -name {peer}"), said)
+        let output = format!("Successfully submitted peering connection, {peer}, for deletion");
+        (format!("consul peering delete -name {peer}"), output)
     }));
     steps.push(("consul peering list".to_owned(), "There are no peering connections.".to_owned()));
     let block = |(command, output): (String, String)| {

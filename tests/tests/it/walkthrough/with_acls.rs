@@ -3,7 +3,7 @@
 use product_tests::binary::Build;
 use product_tests::project;
 
-use super::walk;
+use super::run_page;
 
 /// A step of the guide that must be denied once one of its rules is lowered to `read`.
 struct RequiredRule {
@@ -67,7 +67,7 @@ fn the_guide_runs_and_each_of_its_write_permissions_is_required() {
     let path = project::root().join("docs/guides/peering-with-acls.md");
     let mut page = std::fs::read_to_string(path).unwrap();
     page.extend(REQUIRED_RULES.iter().enumerate().map(|(number, rule)| rule.section(number)));
-    let (outcome, transcript) = walk(page, Build::Plain, &[]);
+    let (outcome, transcript) = run_page(page, Build::Plain, &[]);
     let outcome = outcome.unwrap_or_else(|stop| panic!("{transcript}\nThe guide {stop}"));
     assert!(outcome.commands > 40, "only {} commands were run", outcome.commands);
 }

@@ -6,7 +6,7 @@ use model::{
 };
 
 use crate::error::ConfigError;
-use crate::read::switch;
+use crate::read::is_enabled;
 use crate::settings::Settings;
 
 /// Builds the servers' ACL settings.
@@ -15,7 +15,7 @@ pub(super) fn build(settings: &Settings) -> Result<AclSettings, ConfigError> {
         None | Some("" | "allow") => DefaultPolicy::Allow,
         Some("deny") => DefaultPolicy::Deny,
         Some(other) => {
-            return Err(ConfigError::NotAChoice {
+            return Err(ConfigError::InvalidChoice {
                 key: "acl.default_policy",
                 value: other.to_owned(),
                 choices: "\"allow\" or \"deny\"",
@@ -26,19 +26,20 @@ pub(super) fn build(settings: &Settings) -> Result<AclSettings, ConfigError> {
         None | Some("") => "extend-cache",
         Some(known @ ("allow" | "deny" | "extend-cache" | "async-cache")) => known,
         Some(other) => {
-            return Err(ConfigError::NotAChoice {
+            return Err(ConfigError::InvalidChoice {
                 key: "acl.down_policy",
                 value: other.to_owned(),
                 choices: "\"allow\", \"deny\", \"extend-cache\" or \"async-cache\"",
             });
         }
     };
-    let first = settings.text("acl.tokens.initial_management").filter(|text| !text.is_empty());
+    let initial_management =
+        settings.text("acl.tokens.initial_management").filter(|text| !text.is_empty());
     Ok(AclSettings {
-        enabled: switch(settings, "acl.enabled"),
+        enabled: is_enabled(settings, "acl.enabled"),
         default_policy,
-        key_list_policy: switch(settings, "acl.enable_key_list_policy"),
+        key_list_policy: is_enabled(settings, "acl.enable_key_list_policy"),
         down_policy: down_policy.to_owned(),
-        initial_management: first.map(|text| Secret::new(text.to_owned())),
+        initial_management: initial_management.map(|text| Secret::new(text.to_owned())),
     })
 }

@@ -10,12 +10,12 @@ use syntax::{
 
 use super::logging::LogFile;
 use crate::error::ConfigError;
-use crate::read::switch;
+use crate::read::is_enabled;
 use crate::settings::Settings;
 use crate::warning::Warning;
 
 /// Default file mode: accessible only to the agent's user.
-const MODE: u32 = 0o600;
+const DEFAULT_MODE: u32 = 0o600;
 
 /// An audit log file, which receives one line per request and one per response.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,15 +26,15 @@ pub struct AuditSink {
 }
 
 /// An unvalidated `sink` block.
-struct Typed {
+struct RawSink {
     kind: String,
     format: String,
     guarantee: String,
     path: String,
     mode: String,
-    bytes: u64,
+    max_bytes: u64,
     age: Option<Duration>,
-    kept: i64,
+    max_files: i64,
 }
 
 /// Builds the configured sinks. Returns none if auditing is disabled.
@@ -42,12 +42,12 @@ pub(super) fn build(
     settings: &Settings,
     warnings: &mut Vec<Warning>,
 ) -> Result<Vec<AuditSink>, ConfigError> {
-    if !switch(settings, "audit.enabled") {
+    if !is_enabled(settings, "audit.enabled") {
         return Ok(Vec::new());
     }
-    let typed = settings.get("audit.sink").map_or(&Value::Null, |setting| &setting.value);
+    let raw = settings.get("audit.sink").map_or(&Value::Null, |setting| &setting.value);
     let mut sinks = Vec::new();
-    for block in as_list(typed) {
+    for block in as_list(raw) {
         let named = as_object(block).unwrap_or_default().into_owned();
         for (name, value) in named {
             let file = sink(&value)
@@ -65,58 +65,58 @@ fn sink(value: &Value) -> Result<LogFile, String> {
     };
     let value = Value::Object(value.into_owned());
     let mut problems = Vec::new();
-    let typed = read_object("", &value, &mut problems, read);
+    let raw = read_object("", &value, &mut problems, read_raw_sink);
     if !problems.is_empty() {
         let problems: Vec<String> = problems.iter().map(ToString::to_string).collect();
         return Err(problems.join("; "));
     }
-    for (key, typed, only) in [
-        ("type", &typed.kind, "file"),
-        ("format", &typed.format, "json"),
-        ("delivery_guarantee", &typed.guarantee, "best-effort"),
+    for (key, raw, supported) in [
+        ("type", &raw.kind, "file"),
+        ("format", &raw.format, "json"),
+        ("delivery_guarantee", &raw.guarantee, "best-effort"),
     ] {
-        if !typed.is_empty() && typed != only {
-            return Err(format!("{key} must be \"{only}\""));
+        if !raw.is_empty() && raw != supported {
+            return Err(format!("{key} must be \"{supported}\""));
         }
     }
-    if typed.path.is_empty() {
+    if raw.path.is_empty() {
         return Err("path is missing".to_owned());
     }
     // A unitless number would be read as nanoseconds and rotate the file on every line.
-    if typed.age.is_some_and(|age| age < Duration::from_secs(1)) {
+    if raw.age.is_some_and(|age| age < Duration::from_secs(1)) {
         return Err("rotate_duration must be at least one second, such as \"24h\"".to_owned());
     }
-    let mode = match typed.mode.as_str() {
-        "" => MODE,
+    let mode = match raw.mode.as_str() {
+        "" => DEFAULT_MODE,
         octal => u32::from_str_radix(octal, 8)
             .ok()
             .filter(|mode| *mode <= 0o777)
             .ok_or("mode must be an octal number such as \"0600\"")?,
     };
     Ok(LogFile {
-        path: typed.path.into(),
-        max_age: typed.age.unwrap_or(Duration::MAX),
-        max_bytes: Some(typed.bytes).filter(|bytes| *bytes > 0),
+        path: raw.path.into(),
+        max_age: raw.age.unwrap_or(Duration::MAX),
+        max_bytes: Some(raw.max_bytes).filter(|bytes| *bytes > 0),
         // Zero keeps all rotated files; a negative number keeps none.
-        kept: (typed.kept != 0).then(|| usize::try_from(typed.kept).unwrap_or_default()),
+        max_files: (raw.max_files != 0).then(|| usize::try_from(raw.max_files).unwrap_or_default()),
         mode,
     })
 }
 
-fn read(fields: &mut Fields<'_, '_>) -> Typed {
+fn read_raw_sink(fields: &mut Fields<'_, '_>) -> RawSink {
     let mut text = |name| fields.text(name).to_string();
     let (kind, format, path) = (text("Type"), text("Format"), text("Path"));
     let (guarantee, mode) = (text("DeliveryGuarantee"), text("Mode"));
     let age = fields.duration("RotateDuration").and_then(|age| age.to_std());
-    Typed {
+    RawSink {
         kind,
         format,
         guarantee,
         path,
         mode,
-        bytes: fields.number("RotateBytes"),
+        max_bytes: fields.number("RotateBytes"),
         age: age.filter(|age| !age.is_zero()),
-        kept: fields.number("RotateMaxFiles"),
+        max_files: fields.number("RotateMaxFiles"),
     }
 }
 
@@ -147,7 +147,7 @@ mod tests {
             path: "/tmp/audit.json".into(),
             max_age: Duration::from_secs(86_400),
             max_bytes: Some(25_165_824),
-            kept: Some(15),
+            max_files: Some(15),
             mode: 0o644,
         };
         assert_eq!(found, Ok(vec![AuditSink { name: "My sink".to_owned(), file }]));
@@ -160,14 +160,14 @@ mod tests {
 
     #[test]
     fn rejects_invalid_sinks() {
-        let wrong = |sink: &str| {
+        let error_for = |sink: &str| {
             sinks(&format!("audit {{ enabled = true sink \"s\" {{ {sink} }} }}")).unwrap_err()
         };
-        assert_eq!(wrong(""), "audit.sink \"s\": path is missing");
-        assert!(wrong("path = \"/a\" type = \"syslog\"").ends_with("type must be \"file\""));
-        assert!(wrong("path = \"/a\" mode = \"rw\"").contains("mode must be an octal number"));
-        assert!(wrong("pth = \"/a\"").contains("did you mean Path?"));
-        assert!(wrong("path = \"/a\" rotate_duration = 24").contains("such as \"24h\""));
+        assert_eq!(error_for(""), "audit.sink \"s\": path is missing");
+        assert!(error_for("path = \"/a\" type = \"syslog\"").ends_with("type must be \"file\""));
+        assert!(error_for("path = \"/a\" mode = \"rw\"").contains("mode must be an octal number"));
+        assert!(error_for("pth = \"/a\"").contains("did you mean Path?"));
+        assert!(error_for("path = \"/a\" rotate_duration = 24").contains("such as \"24h\""));
         let nameless = sinks("audit { enabled = true sink { path = \"/a\" } }").unwrap_err();
         assert!(nameless.contains("a sink needs a name"), "{nameless}");
     }

@@ -5,20 +5,20 @@ use model::AutopilotConfig;
 use syntax::duration::GoDuration;
 
 use crate::error::ConfigError;
-use crate::read::{count, duration, switch};
+use crate::read::{count, duration, is_enabled};
 use crate::settings::Settings;
 
 pub(super) fn build(settings: &Settings) -> Result<AutopilotConfig, ConfigError> {
-    let span = |key| duration(settings, key).map(GoDuration::from_std);
+    let go_duration = |key| duration(settings, key).map(GoDuration::from_std);
     let text = |key| settings.text_or_empty(key).into();
     Ok(AutopilotConfig {
-        cleanup_dead_servers: switch(settings, "autopilot.cleanup_dead_servers"),
-        last_contact_threshold: span("autopilot.last_contact_threshold")?,
+        cleanup_dead_servers: is_enabled(settings, "autopilot.cleanup_dead_servers"),
+        last_contact_threshold: go_duration("autopilot.last_contact_threshold")?,
         max_trailing_logs: count(settings, "autopilot.max_trailing_logs")?,
         min_quorum: count(settings, "autopilot.min_quorum")?,
-        server_stabilization_time: span("autopilot.server_stabilization_time")?,
+        server_stabilization_time: go_duration("autopilot.server_stabilization_time")?,
         redundancy_zone_tag: text("autopilot.redundancy_zone_tag"),
-        disable_upgrade_migration: switch(settings, "autopilot.disable_upgrade_migration"),
+        disable_upgrade_migration: is_enabled(settings, "autopilot.disable_upgrade_migration"),
         upgrade_version_tag: text("autopilot.upgrade_version_tag"),
         create_index: 0,
         modify_index: 0,

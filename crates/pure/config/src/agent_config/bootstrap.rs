@@ -1,7 +1,7 @@
 //! `bootstrap` and `bootstrap_expect`: conditions for the first leader election.
 
 use crate::error::ConfigError;
-use crate::read::switch;
+use crate::read::is_enabled;
 use crate::settings::Settings;
 use crate::warning::Warning;
 
@@ -13,7 +13,7 @@ pub(super) fn build(
     warnings: &mut Vec<Warning>,
 ) -> Result<(bool, u32), ConfigError> {
     const EXPECT: &str = "bootstrap_expect";
-    let mut bootstrap = switch(settings, "bootstrap");
+    let mut bootstrap = is_enabled(settings, "bootstrap");
     let mut expect = settings.int(EXPECT).unwrap_or(0);
     if expect == 1 {
         (bootstrap, expect) = (true, 0);
@@ -36,7 +36,7 @@ pub(super) fn build(
     let servers =
         u32::try_from(expect).map_err(|_| ConfigError::TooLarge { key: EXPECT, value: expect })?;
     if servers > 0 {
-        warnings.push(Warning::Expecting { servers });
+        warnings.push(Warning::BootstrapExpectIgnored { servers });
     }
     Ok((bootstrap, servers))
 }

@@ -7,7 +7,7 @@ use super::listeners::Ports;
 use crate::address::{self, Address};
 use crate::environment::Environment;
 use crate::error::{AddressError, ConfigError};
-use crate::interface::to_advertise;
+use crate::interface::select_advertise_addr;
 use crate::settings::Settings;
 use crate::warning::Warning;
 
@@ -39,16 +39,16 @@ impl ClusterAddresses {
         warnings: &mut Vec<Warning>,
     ) -> Result<Self, ConfigError> {
         let bind = bind_address(settings)?;
-        let typed = ip(settings, "advertise_addr")?;
-        refuse_any("Advertise", typed)?;
-        let typed_wan = ip(settings, "advertise_addr_wan")?;
-        refuse_any("Advertise WAN", typed_wan)?;
-        let advertise_lan = match typed {
+        let configured = ip(settings, "advertise_addr")?;
+        reject_wildcard("Advertise", configured)?;
+        let configured_wan = ip(settings, "advertise_addr_wan")?;
+        reject_wildcard("Advertise WAN", configured_wan)?;
+        let advertise_lan = match configured {
             Some(address) => address,
-            None if bind.is_unspecified() => found(bind, environment, warnings)?,
+            None if bind.is_unspecified() => detect_advertise_addr(bind, environment, warnings)?,
             None => bind,
         };
-        let advertise_wan = typed_wan.unwrap_or(advertise_lan);
+        let advertise_wan = configured_wan.unwrap_or(advertise_lan);
         let serf_lan = ip(settings, "serf_lan")?.unwrap_or(bind);
         let serf_wan = ip(settings, "serf_wan")?.unwrap_or(bind);
         Ok(Self {
@@ -77,15 +77,15 @@ impl ClusterAddresses {
         ];
         for (network, advertised, v4_key, v6_key) in networks {
             tagged.insert(network.to_owned(), advertised.to_string());
-            for (family, key, fits) in [
+            for (family, key, is_family) in [
                 ("ipv4", v4_key, IpAddr::is_ipv4 as fn(&IpAddr) -> bool),
                 ("ipv6", v6_key, IpAddr::is_ipv6),
             ] {
-                let typed = ip(settings, key)?;
-                if typed.is_some_and(|address| !fits(&address)) {
+                let configured = ip(settings, key)?;
+                if configured.is_some_and(|address| !is_family(&address)) {
                     return Err(AddressError::Family { key, family }.into());
                 }
-                if let Some(address) = typed.or_else(|| Some(advertised).filter(fits)) {
+                if let Some(address) = configured.or_else(|| Some(advertised).filter(is_family)) {
                     tagged.insert(format!("{network}_{family}"), address.to_string());
                 }
             }
@@ -95,44 +95,44 @@ impl ClusterAddresses {
 }
 
 fn ip(settings: &Settings, key: &'static str) -> Result<Option<IpAddr>, AddressError> {
-    address::one_ip(key, settings.text_or_empty(key))
+    address::parse_single_ip(key, settings.text_or_empty(key))
 }
 
 fn bind_address(settings: &Settings) -> Result<IpAddr, ConfigError> {
-    let addresses = address::all("bind_addr", settings.text_or_empty("bind_addr"))?;
+    let addresses = address::parse_list("bind_addr", settings.text_or_empty("bind_addr"))?;
     match addresses.as_slice() {
         [] => Err(ConfigError::Empty("bind_addr")),
         [Address::Ip(ip)] => Ok(*ip),
         [Address::Unix(_)] => Err(AddressError::Unix("bind_addr").into()),
-        _ => Err(AddressError::SeveralBind.into()),
+        _ => Err(AddressError::MultipleBind.into()),
     }
 }
 
-fn refuse_any(what: &'static str, address: Option<IpAddr>) -> Result<(), AddressError> {
+fn reject_wildcard(label: &'static str, address: Option<IpAddr>) -> Result<(), AddressError> {
     if address.is_some_and(|address| address.is_unspecified()) {
-        Err(AddressError::Any(what))
+        Err(AddressError::Wildcard(label))
     } else {
         Ok(())
     }
 }
 
 /// Detects the address to advertise when bound to the wildcard address `any` (`0.0.0.0` or `::`).
-fn found(
+fn detect_advertise_addr(
     any: IpAddr,
     environment: &Environment,
     warnings: &mut Vec<Warning>,
 ) -> Result<IpAddr, AddressError> {
     let kind = if any.is_ipv4() { "private IPv4" } else { "public IPv6" };
-    let found = to_advertise(any.is_ipv4(), &environment.interfaces);
-    let found = found.ok_or(AddressError::NothingToAdvertise(kind))?;
-    let chosen = found.chosen;
+    let selection = select_advertise_addr(any.is_ipv4(), &environment.interfaces);
+    let selection = selection.ok_or(AddressError::NoAdvertiseAddr(kind))?;
+    let chosen = selection.chosen;
     if any.is_ipv4() && !chosen.network().is_private() && !chosen.flags.loopback {
         warnings.push(Warning::PublicAddress { address: chosen.to_string() });
     }
-    if !found.others.is_empty() {
-        warnings.push(Warning::SeveralAddresses {
+    if !selection.others.is_empty() {
+        warnings.push(Warning::MultipleAddresses {
             chosen: chosen.to_string(),
-            others: found.others.iter().map(ToString::to_string).collect(),
+            others: selection.others.iter().map(ToString::to_string).collect(),
         });
     }
     Ok(chosen.ip)

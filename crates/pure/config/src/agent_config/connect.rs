@@ -47,7 +47,7 @@ impl IntentionPolicy {
             None => Ok(None),
             Some("allow") => Ok(Some(Self::Allow)),
             Some("deny") => Ok(Some(Self::Deny)),
-            Some(other) => Err(ConfigError::NotAChoice {
+            Some(other) => Err(ConfigError::InvalidChoice {
                 key: KEY,
                 value: other.to_owned(),
                 choices: "\"allow\" or \"deny\"",
@@ -61,7 +61,7 @@ impl ConnectConfig {
         match settings.text("connect.ca_provider") {
             None | Some("consul") => {}
             Some(known @ ("vault" | "aws-pca")) => {
-                return Err(ConfigError::CaProviderNotHere(known.to_owned()));
+                return Err(ConfigError::UnsupportedCaProvider(known.to_owned()));
             }
             Some(other) => return Err(ConfigError::CaProvider(other.to_owned())),
         }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde_json::{Map, Value};
 
 use crate::error::ConfigError;
-use crate::read::{duration, switch};
+use crate::read::{duration, is_enabled};
 use crate::setting::Origin;
 use crate::settings::Settings;
 
@@ -49,7 +49,7 @@ impl PartialEq for Definition {
 
 /// Agent-wide health check settings.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct CheckRules {
+pub struct CheckSettings {
     /// `check_output_max_size`, in bytes; at least 1, 4096 by default.
     pub output_max_size: usize,
     /// `check_update_interval`: minimum interval between syncs of output-only changes; 5 min by
@@ -65,15 +65,15 @@ pub struct CheckRules {
 impl Definitions {
     pub(super) fn build(settings: &Settings) -> Self {
         Self {
-            services: placed(settings, "services"),
-            checks: placed(settings, "checks"),
-            config_entries: placed(settings, "config_entries.bootstrap"),
+            services: definitions_at(settings, "services"),
+            checks: definitions_at(settings, "checks"),
+            config_entries: definitions_at(settings, "config_entries.bootstrap"),
         }
     }
 }
 
-fn placed(settings: &Settings, path: &str) -> Vec<Definition> {
-    let blocks = settings.placed_blocks(path).into_iter();
+fn definitions_at(settings: &Settings, path: &str) -> Vec<Definition> {
+    let blocks = settings.blocks_with_origin(path).into_iter();
     blocks.map(|(object, origin)| Definition { object, origin }).collect()
 }
 
@@ -88,11 +88,11 @@ impl fmt::Debug for Definitions {
     }
 }
 
-impl CheckRules {
+impl CheckSettings {
     pub(super) fn build(settings: &Settings) -> Result<Self, ConfigError> {
         let output_max_size =
             settings.int("check_output_max_size").and_then(|size| usize::try_from(size).ok());
-        let remote = switch(settings, "enable_script_checks");
+        let remote = is_enabled(settings, "enable_script_checks");
         Ok(Self {
             output_max_size: output_max_size
                 .filter(|size| *size > 0)

@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use crate::error::{AddressError, ConfigError};
-use crate::read::{count, duration, duration_text, switch};
+use crate::read::{count, duration, is_enabled, parse_duration};
 use crate::setting::Origin;
 use crate::settings::Settings;
 
@@ -68,23 +68,23 @@ const DNS_PORT: u16 = 53;
 impl DnsConfig {
     pub(super) fn build(settings: &Settings, datacenter: &str) -> Result<Self, ConfigError> {
         let alt_domain = settings.text("alt_domain");
-        if alt_domain.is_some_and(|domain| hides_names(domain, datacenter)) {
+        if alt_domain.is_some_and(|domain| starts_with_reserved_label(domain, datacenter)) {
             return Err(ConfigError::AltDomain { datacenter: datacenter.to_owned() });
         }
         Ok(Self {
-            domain: absolute(settings.text("domain").unwrap_or("consul.")),
-            alt_domain: alt_domain.map(absolute),
+            domain: to_fqdn(settings.text("domain").unwrap_or("consul.")),
+            alt_domain: alt_domain.map(to_fqdn),
             recursors: recursors(settings)?,
             recursor_strategy: RecursorStrategy::build(settings)?,
             recursor_timeout: duration(settings, "dns_config.recursor_timeout")?,
             node_ttl: duration(settings, "dns_config.node_ttl")?,
             service_ttl: service_ttl(settings)?,
-            only_passing: switch(settings, "dns_config.only_passing"),
+            only_passing: is_enabled(settings, "dns_config.only_passing"),
             a_record_limit: count(settings, "dns_config.a_record_limit")?,
             udp_answer_limit: count(settings, "dns_config.udp_answer_limit")?,
-            enable_truncate: switch(settings, "dns_config.enable_truncate"),
-            disable_compression: switch(settings, "dns_config.disable_compression"),
-            node_meta_txt: switch(settings, "dns_config.enable_additional_node_meta_txt"),
+            enable_truncate: is_enabled(settings, "dns_config.enable_truncate"),
+            disable_compression: is_enabled(settings, "dns_config.disable_compression"),
+            node_meta_txt: is_enabled(settings, "dns_config.enable_additional_node_meta_txt"),
             soa: Soa {
                 refresh: count(settings, "dns_config.soa.refresh")?,
                 retry: count(settings, "dns_config.soa.retry")?,
@@ -100,7 +100,7 @@ impl RecursorStrategy {
         match settings.text_or_empty("dns_config.recursor_strategy") {
             "" | "sequential" => Ok(Self::Sequential),
             "random" => Ok(Self::Random),
-            other => Err(ConfigError::NotAChoice {
+            other => Err(ConfigError::InvalidChoice {
                 key: "dns_config.recursor_strategy",
                 value: other.to_owned(),
                 choices: "\"sequential\" or \"random\"",
@@ -110,13 +110,13 @@ impl RecursorStrategy {
 }
 
 /// Lowercases a domain and ensures that it ends with a dot.
-fn absolute(domain: &str) -> String {
+fn to_fqdn(domain: &str) -> String {
     format!("{}.", domain.trim_end_matches('.').to_lowercase())
 }
 
 /// Returns `true` if the domain's first label is the datacenter or a reserved label such as
 /// `service`.
-fn hides_names(domain: &str, datacenter: &str) -> bool {
+fn starts_with_reserved_label(domain: &str, datacenter: &str) -> bool {
     let first = domain.split_once('.').map(|(first, _)| first);
     first.is_some_and(|first| {
         first == datacenter || matches!(first, "service" | "connect" | "node" | "query" | "addr")
@@ -125,9 +125,9 @@ fn hides_names(domain: &str, datacenter: &str) -> bool {
 
 fn recursors(settings: &Settings) -> Result<Vec<SocketAddr>, ConfigError> {
     let mut recursors = Vec::new();
-    for text in settings.texts("recursors") {
+    for text in settings.strings("recursors") {
         for word in text.split_whitespace() {
-            let address = recursor(word)?;
+            let address = parse_recursor(word)?;
             if !recursors.contains(&address) {
                 recursors.push(address);
             }
@@ -137,7 +137,7 @@ fn recursors(settings: &Settings) -> Result<Vec<SocketAddr>, ConfigError> {
 }
 
 /// Parses a recursor: `8.8.8.8`, `8.8.8.8:5353`, `2001:db8::1` or `[2001:db8::1]:5353`.
-fn recursor(word: &str) -> Result<SocketAddr, AddressError> {
+fn parse_recursor(word: &str) -> Result<SocketAddr, AddressError> {
     if word.starts_with("unix://") {
         return Err(AddressError::RecursorUnix(word.to_owned()));
     }
@@ -146,7 +146,11 @@ fn recursor(word: &str) -> Result<SocketAddr, AddressError> {
         Ok(ip) => SocketAddr::new(ip, DNS_PORT),
         Err(_) => word.parse().map_err(|_| AddressError::Recursor(word.to_owned()))?,
     };
-    if address.ip().is_unspecified() { Err(AddressError::Any("DNS recursor")) } else { Ok(address) }
+    if address.ip().is_unspecified() {
+        Err(AddressError::Wildcard("DNS recursor"))
+    } else {
+        Ok(address)
+    }
 }
 
 fn service_ttl(settings: &Settings) -> Result<BTreeMap<String, Duration>, ConfigError> {
@@ -156,7 +160,7 @@ fn service_ttl(settings: &Settings) -> Result<BTreeMap<String, Duration>, Config
         .map(KEY)
         .into_iter()
         .map(|(service, text)| {
-            let ttl = duration_text(&format!("{KEY}[{service:?}]"), &text, origin)?;
+            let ttl = parse_duration(&format!("{KEY}[{service:?}]"), &text, origin)?;
             Ok((service, ttl))
         })
         .collect()

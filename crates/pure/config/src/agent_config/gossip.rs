@@ -3,7 +3,7 @@
 use model::GossipKey;
 
 use crate::error::ConfigError;
-use crate::read::switch;
+use crate::read::is_enabled;
 use crate::settings::Settings;
 use crate::warning::Warning;
 
@@ -11,7 +11,7 @@ use crate::warning::Warning;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GossipKeys {
     /// `encrypt`: the key that seeds the keyring.
-    pub first: Option<GossipKey>,
+    pub initial_key: Option<GossipKey>,
     /// `disable_keyring_file`: does not persist the keyring.
     pub in_memory: bool,
 }
@@ -21,9 +21,9 @@ impl GossipKeys {
         settings: &Settings,
         warnings: &mut Vec<Warning>,
     ) -> Result<Self, ConfigError> {
-        let first = settings.text("encrypt").map(GossipKey::parse).transpose();
-        let first = first.map_err(ConfigError::Encrypt)?;
-        warnings.extend(first.is_some().then_some(Warning::NoGossip));
-        Ok(Self { first, in_memory: switch(settings, "disable_keyring_file") })
+        let initial_key = settings.text("encrypt").map(GossipKey::parse).transpose();
+        let initial_key = initial_key.map_err(ConfigError::Encrypt)?;
+        warnings.extend(initial_key.is_some().then_some(Warning::NoGossip));
+        Ok(Self { initial_key, in_memory: is_enabled(settings, "disable_keyring_file") })
     }
 }

@@ -8,10 +8,10 @@ use crate::read::{count, duration, duration_at_least};
 use crate::settings::Settings;
 
 /// Upper bound for the configurable value size, in bytes. A value must fit in one Raft log entry.
-const LARGEST_VALUE: u64 = 32 << 20;
+const MAX_VALUE_SIZE: u64 = 32 << 20;
 
 /// Default minimum session TTL.
-const SHORTEST_TTL: Duration = Duration::from_secs(10);
+const DEFAULT_SESSION_TTL_MIN: Duration = Duration::from_secs(10);
 
 /// `limits`: request size (in bytes), handshake, connection and rate limits.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -46,7 +46,7 @@ pub struct Performance {
 
 /// Graceful-leave behavior on SIGTERM and SIGINT.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct LeaveRules {
+pub struct LeaveConfig {
     /// `leave_on_terminate`: SIGTERM leaves gracefully; true on clients, false on servers.
     pub on_terminate: bool,
     /// `skip_leave_on_interrupt`: SIGINT stops without leaving; true on servers, false on clients.
@@ -55,14 +55,14 @@ pub struct LeaveRules {
 
 impl Limits {
     pub(super) fn build(settings: &Settings) -> Result<Self, ConfigError> {
-        let size = |key| count(settings, key).map(|size| LARGEST_VALUE.min(size));
+        let size = |key| count(settings, key).map(|size| MAX_VALUE_SIZE.min(size));
         let kv_max_value_size = size("limits.kv_max_value_size")?;
         Ok(Self {
             kv_max_value_size,
             txn_max_req_len: kv_max_value_size.max(size("limits.txn_max_req_len")?),
             session_ttl_min: Some(duration(settings, "session_ttl_min")?)
-                .filter(|shortest| !shortest.is_zero())
-                .unwrap_or(SHORTEST_TTL),
+                .filter(|ttl| !ttl.is_zero())
+                .unwrap_or(DEFAULT_SESSION_TTL_MIN),
             https_handshake_timeout: duration(settings, "limits.https_handshake_timeout")?,
             http_max_conns_per_client: settings
                 .int("limits.http_max_conns_per_client")
@@ -90,7 +90,7 @@ impl Performance {
     }
 }
 
-impl LeaveRules {
+impl LeaveConfig {
     pub(super) fn build(settings: &Settings, server: bool) -> Self {
         Self {
             on_terminate: settings.bool("leave_on_terminate").unwrap_or(!server),

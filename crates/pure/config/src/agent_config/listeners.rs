@@ -61,14 +61,14 @@ pub struct Ports {
 }
 
 /// The default of `ports.grpc_tls` on servers.
-const GRPC_TLS_ON_SERVERS: u16 = 8503;
+const DEFAULT_SERVER_GRPC_TLS_PORT: u16 = 8503;
 
 impl Ports {
     pub(super) fn build(settings: &Settings, server: bool) -> Result<Self, ConfigError> {
         let required =
             |key, flag| read::port(settings, key)?.ok_or(ConfigError::PortRequired { flag });
         let grpc_tls = match settings.int("ports.grpc_tls") {
-            None if server => Some(GRPC_TLS_ON_SERVERS),
+            None if server => Some(DEFAULT_SERVER_GRPC_TLS_PORT),
             _ => read::port(settings, "ports.grpc_tls")?,
         };
         Ok(Self {
@@ -99,12 +99,13 @@ impl Listeners {
         ports: &Ports,
         warnings: &mut Vec<Warning>,
     ) -> Result<Self, ConfigError> {
-        let client_addrs = address::all_ips("client_addr", settings.text_or_empty("client_addr"))?;
+        let client_addrs =
+            address::parse_ip_list("client_addr", settings.text_or_empty("client_addr"))?;
         if client_addrs.is_empty() {
             warnings.push(Warning::NoClientAddress);
         }
-        let at = |key, port| listen_at(settings, key, &client_addrs, port);
-        let dns = at("addresses.dns", ports.dns)?
+        let addrs_for = |key, port| listen_addrs(settings, key, &client_addrs, port);
+        let dns = addrs_for("addresses.dns", ports.dns)?
             .into_iter()
             .map(|address| match address {
                 ListenAddr::Tcp(address) => Ok(address),
@@ -112,11 +113,11 @@ impl Listeners {
             })
             .collect::<Result<_, _>>()?;
         Ok(Self {
-            http: at("addresses.http", ports.http)?,
-            https: at("addresses.https", ports.https)?,
+            http: addrs_for("addresses.http", ports.http)?,
+            https: addrs_for("addresses.https", ports.https)?,
             dns,
-            grpc: at("addresses.grpc", ports.grpc)?,
-            grpc_tls: at("addresses.grpc_tls", ports.grpc_tls)?,
+            grpc: addrs_for("addresses.grpc", ports.grpc)?,
+            grpc_tls: addrs_for("addresses.grpc_tls", ports.grpc_tls)?,
             client_addrs,
         })
     }
@@ -124,31 +125,31 @@ impl Listeners {
     /// Returns every listen address with its listener's display name.
     pub fn named(&self) -> impl Iterator<Item = (&'static str, ListenAddr)> {
         let dns = self.dns.iter().map(|address| ("DNS", ListenAddr::Tcp(*address)));
-        let with = |name, list: &[ListenAddr]| {
+        let labeled = |name, list: &[ListenAddr]| {
             list.iter().cloned().map(move |a| (name, a)).collect::<Vec<_>>()
         };
-        dns.chain(with("HTTP", &self.http))
-            .chain(with("HTTPS", &self.https))
-            .chain(with("gRPC", &self.grpc))
-            .chain(with("gRPC-TLS", &self.grpc_tls))
+        dns.chain(labeled("HTTP", &self.http))
+            .chain(labeled("HTTPS", &self.https))
+            .chain(labeled("gRPC", &self.grpc))
+            .chain(labeled("gRPC-TLS", &self.grpc_tls))
     }
 }
 
 /// Returns a listener's addresses: those under `key`, or else `common`. Empty if the port is
 /// disabled.
-fn listen_at(
+fn listen_addrs(
     settings: &Settings,
     key: &'static str,
     common: &[IpAddr],
     port: Option<u16>,
 ) -> Result<Vec<ListenAddr>, AddressError> {
-    let own = address::all(key, settings.text_or_empty(key))?;
+    let configured = address::parse_list(key, settings.text_or_empty(key))?;
     let Some(port) = port else { return Ok(Vec::new()) };
-    if own.is_empty() {
+    if configured.is_empty() {
         let listen = common.iter().map(|ip| ListenAddr::Tcp(SocketAddr::new(*ip, port)));
         return Ok(without_covered(listen.collect()));
     }
-    let listen = own.into_iter().map(|address| match address {
+    let listen = configured.into_iter().map(|address| match address {
         Address::Ip(ip) => ListenAddr::Tcp(SocketAddr::new(ip, port)),
         Address::Unix(path) => ListenAddr::Unix(path),
     });
@@ -157,12 +158,12 @@ fn listen_at(
 
 /// Removes TCP addresses that a wildcard address (`0.0.0.0` or `::`) in the list already covers.
 fn without_covered(mut listen: Vec<ListenAddr>) -> Vec<ListenAddr> {
-    let everywhere = |listen: &ListenAddr| match listen {
+    let is_wildcard = |listen: &ListenAddr| match listen {
         ListenAddr::Tcp(address) => address.ip().is_unspecified(),
         ListenAddr::Unix(_) => false,
     };
-    if let Some(all) = listen.iter().find(|at| everywhere(at)).cloned() {
-        listen.retain(|at| *at == all || matches!(at, ListenAddr::Unix(_)));
+    if let Some(wildcard) = listen.iter().find(|addr| is_wildcard(addr)).cloned() {
+        listen.retain(|addr| *addr == wildcard || matches!(addr, ListenAddr::Unix(_)));
         listen.dedup();
     }
     listen

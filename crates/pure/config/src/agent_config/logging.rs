@@ -5,14 +5,14 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use crate::error::ConfigError;
-use crate::read::{duration, switch};
+use crate::read::{duration, is_enabled};
 use crate::settings::Settings;
 
 /// Rotation interval used when `log_rotate_duration` is unset or zero.
-const DAY: Duration = Duration::from_secs(86_400);
+const DEFAULT_MAX_AGE: Duration = Duration::from_secs(86_400);
 
 /// Log file mode: writable by the agent's user, readable by its group.
-const MODE: u32 = 0o640;
+const LOG_FILE_MODE: u32 = 0o640;
 
 /// Logging configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -36,7 +36,7 @@ pub struct LogFile {
     /// `log_rotate_bytes`: size at which the file is rotated.
     pub max_bytes: Option<u64>,
     /// `log_rotate_max_files`: number of rotated files to keep; `None` keeps all.
-    pub kept: Option<usize>,
+    pub max_files: Option<usize>,
     /// Unix permission bits.
     pub mode: u32,
 }
@@ -56,7 +56,7 @@ impl LogConfig {
     pub(super) fn build(settings: &Settings) -> Result<Self, ConfigError> {
         Ok(Self {
             level: settings.text_or_empty("log_level").parse()?,
-            json: switch(settings, "log_json"),
+            json: is_enabled(settings, "log_json"),
             file: settings
                 .text("log_file")
                 .filter(|path| !path.is_empty())
@@ -73,16 +73,16 @@ impl LogFile {
         Ok(Self {
             path: path.into(),
             max_age: match duration(settings, "log_rotate_duration")? {
-                Duration::ZERO => DAY,
+                Duration::ZERO => DEFAULT_MAX_AGE,
                 age => age,
             },
             max_bytes: bytes.filter(|bytes| *bytes > 0),
             // Zero keeps all rotated files; a negative number keeps none.
-            kept: settings
+            max_files: settings
                 .int("log_rotate_max_files")
                 .filter(|files| *files != 0)
                 .map(|files| usize::try_from(files).unwrap_or_default()),
-            mode: MODE,
+            mode: LOG_FILE_MODE,
         })
     }
 }

@@ -7,7 +7,7 @@ use crate::error::ConfigError;
 use crate::settings::Settings;
 
 /// Prometheus query endpoints; the default allowlist for the `prometheus` provider.
-const PROMETHEUS: [&str; 2] = ["/api/v1/query", "/api/v1/query_range"];
+const PROMETHEUS_PATHS: [&str; 2] = ["/api/v1/query", "/api/v1/query_range"];
 
 /// `ui_config.metrics_proxy`.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -24,10 +24,11 @@ pub struct MetricsProxy {
 impl MetricsProxy {
     pub(super) fn build(settings: &Settings) -> Result<Self, ConfigError> {
         let base_url = settings.text("ui_config.metrics_proxy.base_url");
-        if base_url.is_some_and(|url| !is_web_address(url)) {
+        if base_url.is_some_and(|url| !is_http_url(url)) {
             return Err(ConfigError::MetricsProxyUrl);
         }
-        let headers = settings.placed_blocks("ui_config.metrics_proxy.add_headers").into_iter();
+        let headers =
+            settings.blocks_with_origin("ui_config.metrics_proxy.add_headers").into_iter();
         let headers = headers.map(|(block, _)| {
             let text = |name: &str| {
                 let found = block.iter().find(|(key, _)| key.eq_ignore_ascii_case(name));
@@ -35,12 +36,12 @@ impl MetricsProxy {
             };
             (text("name"), text("value"))
         });
-        let mut paths = settings.texts("ui_config.metrics_proxy.path_allowlist");
+        let mut paths = settings.strings("ui_config.metrics_proxy.path_allowlist");
         if let Some(path) = paths.iter().find(|path| !is_path(path)) {
             return Err(ConfigError::MetricsProxyPath((*path).to_owned()));
         }
         if paths.is_empty() && settings.text("ui_config.metrics_provider") == Some("prometheus") {
-            paths.extend(PROMETHEUS);
+            paths.extend(PROMETHEUS_PATHS);
         }
         Ok(Self {
             base_url: base_url.map(|url| Secret::new(url.to_owned())),
@@ -51,7 +52,7 @@ impl MetricsProxy {
 }
 
 /// Returns `true` for an HTTP(S) URL with a valid host and port, and no query or fragment.
-fn is_web_address(url: &str) -> bool {
+fn is_http_url(url: &str) -> bool {
     let rest = url.strip_prefix("http://").or_else(|| url.strip_prefix("https://"));
     let Some(rest) = rest.filter(|rest| !rest.contains(['?', '#'])) else { return false };
     let host = rest.split('/').next().unwrap_or_default();
@@ -72,7 +73,7 @@ mod tests {
     #[test]
     fn accepts_only_http_urls_and_absolute_paths() {
         for good in ["http://prometheus:9090", "https://me:secret@[::1]/prefix/"] {
-            assert!(is_web_address(good), "{good}");
+            assert!(is_http_url(good), "{good}");
         }
         for bad in [
             "prometheus:9090",
@@ -82,7 +83,7 @@ mod tests {
             "http://a/?b",
             "http://a:99999",
         ] {
-            assert!(!is_web_address(bad), "{bad}");
+            assert!(!is_http_url(bad), "{bad}");
         }
         assert!(is_path("/api/v1/query") && !is_path("api") && !is_path("/a?b"));
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use model::acl::is_uuid;
 
 use crate::environment::Environment;
-use crate::error::{ConfigError, MetaProblem};
+use crate::error::{ConfigError, NodeMetaError};
 use crate::read;
 use crate::settings::Settings;
 use crate::warning::Warning;
@@ -62,10 +62,10 @@ impl NodeConfig {
 
 /// Returns a warning if the node name is not usable as a DNS label.
 fn name_warning(name: &str) -> Option<Warning> {
-    const LONGEST_LABEL: usize = 63;
+    const MAX_LABEL_LEN: usize = 63;
     if !name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-') {
         Some(Warning::NodeNameNotInDns { name: name.to_owned() })
-    } else if name.len() > LONGEST_LABEL {
+    } else if name.len() > MAX_LABEL_LEN {
         Some(Warning::NodeNameTooLong { name: name.to_owned() })
     } else {
         None
@@ -74,25 +74,25 @@ fn name_warning(name: &str) -> Option<Warning> {
 
 /// Validates node metadata against the catalog's rules.
 fn check_meta(meta: &BTreeMap<String, String>) -> Result<(), ConfigError> {
-    const MOST_PAIRS: usize = 64;
-    if meta.len() > MOST_PAIRS {
-        return Err(ConfigError::NodeMeta(MetaProblem::TooMany));
+    const MAX_PAIRS: usize = 64;
+    if meta.len() > MAX_PAIRS {
+        return Err(ConfigError::NodeMeta(NodeMetaError::TooMany));
     }
     for (key, value) in meta {
-        if let Some(reason) = broken_rule(key, value) {
+        if let Some(reason) = meta_pair_error(key, value) {
             let (key, value) = (key.clone(), value.clone());
-            return Err(ConfigError::NodeMeta(MetaProblem::Pair { key, value, reason }));
+            return Err(ConfigError::NodeMeta(NodeMetaError::Pair { key, value, reason }));
         }
     }
     Ok(())
 }
 
 /// Returns the reason why a metadata pair is invalid, if it is.
-fn broken_rule(key: &str, value: &str) -> Option<&'static str> {
-    let fits = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
+fn meta_pair_error(key: &str, value: &str) -> Option<&'static str> {
+    let is_valid_char = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
     if key.is_empty() {
         Some("Key cannot be blank")
-    } else if !key.chars().all(fits) {
+    } else if !key.chars().all(is_valid_char) {
         Some("Key contains invalid characters")
     } else if key.len() > 128 {
         Some("Key is too long (limit: 128 characters)")

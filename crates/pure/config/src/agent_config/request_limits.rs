@@ -37,10 +37,10 @@ impl RequestLimits {
             "enforcing" => RequestLimitMode::Enforcing,
             other => {
                 let choices = "\"disabled\", \"permissive\" or \"enforcing\"";
-                return Err(ConfigError::NotAChoice { key: MODE, value: other.into(), choices });
+                return Err(ConfigError::InvalidChoice { key: MODE, value: other.into(), choices });
             }
         };
-        let rate = |key: &str| settings.shown(key).as_f64().filter(|rate| *rate >= 0.0);
+        let rate = |key: &str| settings.display_value(key).as_f64().filter(|rate| *rate >= 0.0);
         Ok(Self {
             mode,
             read_rate: rate("limits.request_limits.read_rate"),

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::error::ConfigError;
-use crate::read::{duration, switch};
+use crate::read::{duration, is_enabled};
 use crate::settings::Settings;
 use crate::warning::Warning;
 
@@ -12,7 +12,7 @@ pub struct TelemetryConfig {
     /// `metrics_prefix`: first segment of every metric name; `consul` by default.
     pub prefix: String,
     /// `disable_hostname`: omits the hostname from gauge names.
-    pub without_hostname: bool,
+    pub disable_hostname: bool,
     /// `prefix_filter` and `filter_default`.
     pub filter: MetricFilter,
     /// `prometheus_retention_time`; zero disables `/v1/agent/metrics?format=prometheus`.
@@ -31,7 +31,7 @@ pub struct TelemetryConfig {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MetricFilter {
     /// Decision for metrics that match no rule.
-    otherwise: bool,
+    allow_by_default: bool,
     /// `(prefix, allow)` pairs.
     rules: Vec<(String, bool)>,
 }
@@ -44,14 +44,14 @@ impl TelemetryConfig {
         let address = |key| settings.text(key).map(str::to_owned);
         Ok(Self {
             prefix: settings.text_or_empty("telemetry.metrics_prefix").to_owned(),
-            without_hostname: switch(settings, "telemetry.disable_hostname"),
+            disable_hostname: is_enabled(settings, "telemetry.disable_hostname"),
             filter: MetricFilter::build(settings, warnings),
             prometheus_retention_time: duration(settings, "telemetry.prometheus_retention_time")?,
             statsd: address("telemetry.statsd_address"),
             statsite: address("telemetry.statsite_address"),
             dogstatsd: address("telemetry.dogstatsd_addr"),
             dogstatsd_tags: settings
-                .texts("telemetry.dogstatsd_tags")
+                .strings("telemetry.dogstatsd_tags")
                 .into_iter()
                 .map(str::to_owned)
                 .collect(),
@@ -62,7 +62,7 @@ impl TelemetryConfig {
 impl MetricFilter {
     fn build(settings: &Settings, warnings: &mut Vec<Warning>) -> Self {
         let mut rules = Vec::new();
-        for rule in settings.texts("telemetry.prefix_filter") {
+        for rule in settings.strings("telemetry.prefix_filter") {
             if let Some(prefix) = rule.strip_prefix('+') {
                 rules.push((prefix.to_owned(), true));
             } else if let Some(prefix) = rule.strip_prefix('-') {
@@ -71,15 +71,15 @@ impl MetricFilter {
                 warnings.push(Warning::PrefixFilter { rule: rule.to_owned() });
             }
         }
-        Self { otherwise: switch(settings, "telemetry.filter_default"), rules }
+        Self { allow_by_default: is_enabled(settings, "telemetry.filter_default"), rules }
     }
 
     /// Returns `true` if the metric passes the filter.
     pub fn allows(&self, name: &str) -> bool {
-        let fitting = self.rules.iter().filter(|(prefix, _)| name.starts_with(prefix));
+        let matching = self.rules.iter().filter(|(prefix, _)| name.starts_with(prefix));
         // As in Consul, a block rule wins over an allow rule with the same prefix.
-        let decisive = fitting.max_by_key(|(prefix, allows)| (prefix.len(), !allows));
-        decisive.map_or(self.otherwise, |(_, allows)| *allows)
+        let best_match = matching.max_by_key(|(prefix, allows)| (prefix.len(), !allows));
+        best_match.map_or(self.allow_by_default, |(_, allows)| *allows)
     }
 }
 
@@ -102,7 +102,7 @@ mod tests {
     #[test]
     fn defaults_allow_all_metrics_and_have_no_sinks() {
         let (config, _) = telemetry("");
-        assert_eq!((&*config.prefix, config.without_hostname), ("consul", false));
+        assert_eq!((&*config.prefix, config.disable_hostname), ("consul", false));
         assert_eq!((&config.statsd, &config.statsite, &config.dogstatsd), (&None, &None, &None));
         assert!(config.filter.allows("consul.raft.apply"));
     }

@@ -15,7 +15,7 @@ use crate::interface::tests::machine as interfaces;
 use crate::merge::{SourceText, assemble};
 
 /// Returns a host environment with one private address.
-fn machine() -> Environment {
+fn test_environment() -> Environment {
     Environment {
         hostname: "host-1".into(),
         node_id_candidate: "ABCDEF01-2222-3333-4444-555555555555".into(),
@@ -31,7 +31,7 @@ fn settings(flags: &[&str], format: Format, text: &str) -> Settings {
 
 fn build(flags: &[&str], hcl: &str) -> Result<(AgentConfig, Vec<String>), ConfigError> {
     let settings = settings(flags, Format::Hcl, hcl);
-    let (config, warnings) = AgentConfig::build(settings, &machine())?;
+    let (config, warnings) = AgentConfig::build(settings, &test_environment())?;
     Ok((config, warnings.iter().map(ToString::to_string).collect()))
 }
 
@@ -40,7 +40,7 @@ fn client(hcl: &str) -> AgentConfig {
     build(&["-data-dir", "/d"], hcl).unwrap().0
 }
 
-fn tcp(addresses: &[ListenAddr]) -> Vec<String> {
+fn addr_strings(addresses: &[ListenAddr]) -> Vec<String> {
     addresses.iter().map(ToString::to_string).collect()
 }
 
@@ -55,12 +55,12 @@ fn defaults_to_client() {
         ("dc1", "dc1")
     );
     assert_eq!(config.node.partition, "default");
-    assert_eq!(tcp(&config.listeners.http), ["127.0.0.1:8500"]);
+    assert_eq!(addr_strings(&config.listeners.http), ["127.0.0.1:8500"]);
     assert_eq!(config.ports.grpc, None);
     assert_eq!(config.ports.grpc_tls, None);
     assert_eq!(config.cluster.bind.to_string(), "0.0.0.0");
     assert_eq!(config.cluster.advertise_lan.to_string(), "10.0.0.9");
-    assert_eq!(config.leave, LeaveRules { on_terminate: true, skip_on_interrupt: false });
+    assert_eq!(config.leave, LeaveConfig { on_terminate: true, skip_on_interrupt: false });
     assert_eq!(config.peering, PeeringSwitch::Unset);
     assert_eq!(config.default_intention_policy, None);
     assert_eq!(config.logging.level, LogLevel::Info);
@@ -71,8 +71,8 @@ fn defaults_to_client() {
 #[test]
 fn server_has_different_defaults() {
     let config = client("server = true");
-    assert_eq!(tcp(&config.listeners.grpc_tls), ["127.0.0.1:8503"]);
-    assert_eq!(config.leave, LeaveRules { on_terminate: false, skip_on_interrupt: true });
+    assert_eq!(addr_strings(&config.listeners.grpc_tls), ["127.0.0.1:8503"]);
+    assert_eq!(config.leave, LeaveConfig { on_terminate: false, skip_on_interrupt: true });
     assert_eq!(client("server = true ports { grpc_tls = -1 }").ports.grpc_tls, None);
 }
 
@@ -91,17 +91,17 @@ fn dev_mode_is_in_memory_server_with_peering() {
 
 #[test]
 fn normalizes_and_validates_ui_content_path() {
-    let path = |typed: &str| {
-        client(&format!("ui_config {{ content_path = \"{typed}\" }}")).ui.content_path
+    let path = |configured: &str| {
+        client(&format!("ui_config {{ content_path = \"{configured}\" }}")).ui.content_path
     };
     assert_eq!((path(""), path("/ui/")), ("/ui/".into(), "/ui/".into()));
     assert_eq!((path("own"), path("//own//place")), ("/own/".into(), "/own/place/".into()));
-    let refused = |typed: &str| {
-        let hcl = format!("ui_config {{ content_path = \"{typed}\" }}");
+    let error_for = |configured: &str| {
+        let hcl = format!("ui_config {{ content_path = \"{configured}\" }}");
         build(&["-dev"], &hcl).unwrap_err().to_string()
     };
-    assert!(refused("/a b/").starts_with("ui-content-path can only contain alphanumeric"));
-    assert!(refused("/v1/ui").contains("would hide the HTTP API"));
+    assert!(error_for("/a b/").starts_with("ui-content-path can only contain alphanumeric"));
+    assert!(error_for("/v1/ui").contains("would hide the HTTP API"));
 }
 
 #[test]
@@ -123,7 +123,7 @@ fn peering_is_on_off_or_unset() {
 }
 
 /// The configuration that Consul's Go test harness writes.
-const HARNESS: &str = r#"{
+const HARNESS_CONFIG: &str = r#"{
     "node_name": "node-1b4e28ba-2fa1-11d2-883f-b9a761bde3fb", "node_id": "1b4e28ba-2fa1-11d2-883f-b9a761bde3fb",
     "data_dir": "/tmp/consul/data", "segments": null, "disable_update_check": true, "log_level": "debug",
     "bind_addr": "127.0.0.1", "addresses": {},
@@ -136,13 +136,13 @@ const HARNESS: &str = r#"{
 
 #[test]
 fn loads_consul_test_harness_config() {
-    let settings = settings(&[], Format::Json, HARNESS);
-    let (config, warnings) = AgentConfig::build(settings, &machine()).unwrap();
+    let settings = settings(&[], Format::Json, HARNESS_CONFIG);
+    let (config, warnings) = AgentConfig::build(settings, &test_environment()).unwrap();
     assert!(config.server && config.bootstrap && config.elects_itself());
     assert_eq!(config.node.id, NodeId::Configured("1b4e28ba-2fa1-11d2-883f-b9a761bde3fb".into()));
     assert_eq!(config.connect.cluster_id.as_deref(), Some("11111111-2222-3333-4444-555555555555"));
-    assert_eq!(tcp(&config.listeners.https), ["127.0.0.1:20003"]);
-    assert_eq!(tcp(&config.listeners.grpc_tls), ["127.0.0.1:20008"]);
+    assert_eq!(addr_strings(&config.listeners.https), ["127.0.0.1:20003"]);
+    assert_eq!(addr_strings(&config.listeners.grpc_tls), ["127.0.0.1:20008"]);
     assert_eq!(config.cluster.rpc_advertise.to_string(), "127.0.0.1:20006");
     assert_eq!(config.peering, PeeringSwitch::On);
     // Consul does not emit this warning.
@@ -163,7 +163,7 @@ fn loads_settings_added_by_harness_tests() {
     let config = client(hcl);
     assert_eq!(config.node.datacenter, "dc2");
     assert_eq!(config.node.partition, "ap1");
-    assert_eq!(tcp(&config.listeners.http), ["unix:///tmp/x.sock", "127.0.0.1:8500"]);
+    assert_eq!(addr_strings(&config.listeners.http), ["unix:///tmp/x.sock", "127.0.0.1:8500"]);
 }
 
 #[test]
@@ -172,7 +172,7 @@ fn addresses_are_resolved() {
         "bind_addr = \"192.168.1.2\" advertise_addr_wan = \"5.6.7.8\" client_addr = \"1.1.1.1 ::1\" serf_wan = \"9.9.9.9\"
          advertise_addr_ipv6 = \"2001:db8::1\" addresses { dns = \"2.2.2.2\" } ports { https = 8501 serf_wan = -1 }",
     );
-    assert_eq!(tcp(&config.listeners.https), ["1.1.1.1:8501", "[::1]:8501"]);
+    assert_eq!(addr_strings(&config.listeners.https), ["1.1.1.1:8501", "[::1]:8501"]);
     assert_eq!(config.listeners.dns, ["2.2.2.2:8600".parse().unwrap()]);
     assert_eq!(config.cluster.advertise_lan.to_string(), "192.168.1.2");
     assert_eq!(config.cluster.serf_lan_advertise.to_string(), "192.168.1.2:8301");
@@ -197,9 +197,9 @@ fn wildcard_address_covers_other_tcp_addresses() {
         "client_addr = \"0.0.0.0 ::1 ::\" addresses { dns = \"127.0.0.1 ::\" http = \"unix:///x 0.0.0.0 127.0.0.1\" }",
     );
     assert_eq!(config.listeners.dns, ["[::]:8600".parse().unwrap()]);
-    assert_eq!(tcp(&config.listeners.http), ["unix:///x", "0.0.0.0:8500"]);
+    assert_eq!(addr_strings(&config.listeners.http), ["unix:///x", "0.0.0.0:8500"]);
     let server = client("server = true client_addr = \"0.0.0.0 ::1\"");
-    assert_eq!(tcp(&server.listeners.grpc_tls), ["0.0.0.0:8503"]);
+    assert_eq!(addr_strings(&server.listeners.grpc_tls), ["0.0.0.0:8503"]);
 }
 
 #[test]
@@ -237,8 +237,8 @@ fn partition_from_file_or_flag_must_be_dns_label() {
     assert_eq!(partition(&[], "partition = \"\""), named("default"));
     assert_eq!(partition(&["-server"], "partition = \"Team-1\""), named("team-1"));
     assert_eq!(partition(&["-partition", "ops"], "partition = \"team\""), named("ops"));
-    for wrong in ["a_b", "a.b", "-a", "a-", "*", &"a".repeat(64)] {
-        let error = partition(&["-partition", wrong], "").unwrap_err().to_string();
+    for invalid in ["a_b", "a.b", "-a", "a-", "*", &"a".repeat(64)] {
+        let error = partition(&["-partition", invalid], "").unwrap_err().to_string();
         assert!(error.starts_with("partition must be 1 to 63 lower-case letters"), "{error}");
     }
 }

@@ -69,29 +69,29 @@ pub enum TlsVersion {
 
 /// The full path of a key in its section and in `tls.defaults`.
 #[derive(Clone, Copy)]
-struct Paths {
+struct KeyPaths {
     own: &'static str,
     default: &'static str,
 }
 
 /// The name of a section and the paths of its keys.
-struct Names {
+struct SectionKeys {
     section: &'static str,
-    ca_file: Paths,
-    ca_path: Paths,
-    cert_file: Paths,
-    key_file: Paths,
-    verify_incoming: Paths,
-    verify_outgoing: Paths,
-    tls_min_version: Paths,
-    tls_cipher_suites: Paths,
+    ca_file: KeyPaths,
+    ca_path: KeyPaths,
+    cert_file: KeyPaths,
+    key_file: KeyPaths,
+    verify_incoming: KeyPaths,
+    verify_outgoing: KeyPaths,
+    tls_min_version: KeyPaths,
+    tls_cipher_suites: KeyPaths,
 }
 
 macro_rules! names {
     ($section:literal, $($key:ident)*) => {
-        Names {
+        SectionKeys {
             section: $section,
-            $($key: Paths {
+            $($key: KeyPaths {
                 own: concat!($section, ".", stringify!($key)),
                 default: concat!("tls.defaults.", stringify!($key)),
             },)*
@@ -105,12 +105,12 @@ macro_rules! names {
     };
 }
 
-const HTTPS: Names = names!("tls.https");
-const GRPC: Names = names!("tls.grpc");
-const INTERNAL_RPC: Names = names!("tls.internal_rpc");
+const HTTPS: SectionKeys = names!("tls.https");
+const GRPC: SectionKeys = names!("tls.grpc");
+const INTERNAL_RPC: SectionKeys = names!("tls.internal_rpc");
 
 /// The subset of Consul's cipher suites that is supported.
-const OFFERED: &[&str] = &[
+const SUPPORTED_SUITES: &[&str] = &[
     "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256",
     "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384",
     "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256",
@@ -119,7 +119,7 @@ const OFFERED: &[&str] = &[
     "TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256",
 ];
 /// Consul's CBC cipher suites, which are not supported.
-const CBC: &[&str] = &[
+const CBC_SUITES: &[&str] = &[
     "TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA",
     "TLS_ECDHE_ECDSA_WITH_AES_256_CBC_SHA",
     "TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA",
@@ -127,15 +127,16 @@ const CBC: &[&str] = &[
 ];
 
 /// Rejects keys that are not valid in their section, regardless of value.
-pub(super) fn check_places(settings: &Settings) -> Result<(), ConfigError> {
-    let typed = |section: &str, key: &str| settings.is_typed(&format!("tls.{section}.{key}"));
-    if typed("grpc", "verify_outgoing") {
+pub(super) fn check_key_placement(settings: &Settings) -> Result<(), ConfigError> {
+    let is_set = |section: &str, key: &str| settings.is_explicit(&format!("tls.{section}.{key}"));
+    if is_set("grpc", "verify_outgoing") {
         return Err(TlsSettingError::OutgoingGrpc.into());
     }
-    if ["grpc", "https"].iter().any(|section| typed(section, "verify_server_hostname")) {
+    if ["grpc", "https"].iter().any(|section| is_set(section, "verify_server_hostname")) {
         return Err(TlsSettingError::ServerHostname.into());
     }
-    if ["defaults", "https", "internal_rpc"].iter().any(|section| typed(section, "use_auto_cert")) {
+    if ["defaults", "https", "internal_rpc"].iter().any(|section| is_set(section, "use_auto_cert"))
+    {
         return Err(TlsSettingError::AutoCert.into());
     }
     Ok(())
@@ -147,17 +148,18 @@ impl TlsConfig {
         ports: &Ports,
         warnings: &mut Vec<Warning>,
     ) -> Result<Self, ConfigError> {
-        let hostname = chosen(
+        let hostname = effective_key(
             settings,
-            Paths {
+            KeyPaths {
                 own: "tls.internal_rpc.verify_server_hostname",
                 default: "tls.defaults.verify_server_hostname",
             },
         );
         // `verify_server_hostname` implies `verify_outgoing`.
         let hostname = settings.bool(hostname).unwrap_or(false);
-        let outgoing =
-            |names: &Names| settings.bool(chosen(settings, names.verify_outgoing)).unwrap_or(false);
+        let outgoing = |names: &SectionKeys| {
+            settings.bool(effective_key(settings, names.verify_outgoing)).unwrap_or(false)
+        };
         let config = Self {
             https: TlsSection::build(settings, &HTTPS, outgoing(&HTTPS), warnings)?,
             grpc: TlsSection::build(settings, &GRPC, false, warnings)?,
@@ -168,15 +170,15 @@ impl TlsConfig {
                 warnings,
             )?,
         };
-        let asks = |section| {
+        let is_configured = |section| {
             let files = ["ca_file", "ca_path", "cert_file", "key_file"];
             settings.bool(&format!("{section}.verify_incoming")).unwrap_or(false)
                 || files.iter().any(|key| settings.text(&format!("{section}.{key}")).is_some())
         };
         if ports.https.is_none() {
             let sections = ["tls.https", "tls.defaults"].into_iter();
-            let unused = sections.filter(|section| asks(*section));
-            warnings.extend(unused.map(|section| Warning::HttpsIsOff { section }));
+            let unused = sections.filter(|section| is_configured(*section));
+            warnings.extend(unused.map(|section| Warning::HttpsDisabled { section }));
         } else if config.https.identity.is_none() {
             warnings.push(Warning::HttpsWithoutCertificate);
         }
@@ -187,7 +189,7 @@ impl TlsConfig {
 impl TlsSection {
     fn build(
         settings: &Settings,
-        names: &Names,
+        names: &SectionKeys,
         verify_outgoing: bool,
         warnings: &mut Vec<Warning>,
     ) -> Result<Self, TlsSettingError> {
@@ -196,7 +198,7 @@ impl TlsSection {
         let authority = (file(settings, names.ca_file).map(TlsAuthority::File))
             .or_else(|| file(settings, names.ca_path).map(TlsAuthority::Directory));
         let verify_incoming =
-            settings.bool(chosen(settings, names.verify_incoming)).unwrap_or(false);
+            settings.bool(effective_key(settings, names.verify_incoming)).unwrap_or(false);
         if verify_incoming && authority.is_none() {
             return Err(TlsSettingError::IncomingWithoutCa { section });
         }
@@ -214,36 +216,39 @@ impl TlsSection {
 
 /// Returns the key that applies: the section's if it is set, even to an empty value, or else the
 /// default.
-fn chosen(settings: &Settings, paths: Paths) -> &'static str {
+fn effective_key(settings: &Settings, paths: KeyPaths) -> &'static str {
     if settings.get(paths.own).is_some() { paths.own } else { paths.default }
 }
 
-fn file(settings: &Settings, paths: Paths) -> Option<TlsFile> {
-    let key = chosen(settings, paths);
+fn file(settings: &Settings, paths: KeyPaths) -> Option<TlsFile> {
+    let key = effective_key(settings, paths);
     settings.text(key).map(|path| TlsFile { key, path: PathBuf::from(path) })
 }
 
-fn identity(settings: &Settings, names: &Names) -> Result<Option<TlsIdentity>, TlsSettingError> {
+fn identity(
+    settings: &Settings,
+    names: &SectionKeys,
+) -> Result<Option<TlsIdentity>, TlsSettingError> {
     let section = names.section;
-    let half = |present: TlsFile, missing| {
-        Err(TlsSettingError::Half { section, present: present.key, missing })
+    let incomplete = |present: TlsFile, missing| {
+        Err(TlsSettingError::IncompleteKeyPair { section, present: present.key, missing })
     };
     match (file(settings, names.cert_file), file(settings, names.key_file)) {
         (Some(certificate), Some(key)) => Ok(Some(TlsIdentity { certificate, key })),
         (None, None) => Ok(None),
-        (Some(certificate), None) => half(certificate, "key_file"),
-        (None, Some(key)) => half(key, "cert_file"),
+        (Some(certificate), None) => incomplete(certificate, "key_file"),
+        (None, Some(key)) => incomplete(key, "cert_file"),
     }
 }
 
 fn min_version(
     settings: &Settings,
-    names: &Names,
+    names: &SectionKeys,
     warnings: &mut Vec<Warning>,
 ) -> Result<TlsVersion, TlsSettingError> {
-    let key = chosen(settings, names.tls_min_version);
+    let key = effective_key(settings, names.tls_min_version);
     let Some(text) = settings.text(key) else { return Ok(TlsVersion::V1_2) };
-    let mut old_spelling = |new| {
+    let mut warn_deprecated = |new| {
         let warning = Warning::OldTlsVersion { old: text.to_owned(), new };
         if !warnings.contains(&warning) {
             warnings.push(warning);
@@ -253,11 +258,11 @@ fn min_version(
         "TLS_AUTO" | "TLSv1_2" => Ok(TlsVersion::V1_2),
         "TLSv1_3" => Ok(TlsVersion::V1_3),
         "tls12" => {
-            old_spelling("TLSv1_2");
+            warn_deprecated("TLSv1_2");
             Ok(TlsVersion::V1_2)
         }
         "tls13" => {
-            old_spelling("TLSv1_3");
+            warn_deprecated("TLSv1_3");
             Ok(TlsVersion::V1_3)
         }
         "TLSv1_0" | "TLSv1_1" | "tls10" | "tls11" => {
@@ -269,11 +274,11 @@ fn min_version(
 
 fn cipher_suites(
     settings: &Settings,
-    names: &Names,
+    names: &SectionKeys,
     min_version: TlsVersion,
     warnings: &mut Vec<Warning>,
 ) -> Result<Vec<&'static str>, TlsSettingError> {
-    let key = chosen(settings, names.tls_cipher_suites);
+    let key = effective_key(settings, names.tls_cipher_suites);
     let Some(text) = settings.get(key).and_then(|setting| setting.value.as_str()) else {
         return Ok(Vec::new());
     };
@@ -281,19 +286,19 @@ fn cipher_suites(
         // Suites in `tls.defaults` may be intended for other sections, unless it also requires TLS
         // 1.3.
         let contradicts = key == names.tls_cipher_suites.own
-            || chosen(settings, names.tls_min_version) == names.tls_min_version.default;
+            || effective_key(settings, names.tls_min_version) == names.tls_min_version.default;
         return if contradicts {
-            Err(TlsSettingError::SuitesOfTls13 { key })
+            Err(TlsSettingError::SuitesWithTls13 { key })
         } else {
             Ok(Vec::new())
         };
     }
-    let (mut suites, mut left_out, mut unknown) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut suites, mut unsupported, mut unknown) = (Vec::new(), Vec::new(), Vec::new());
     for word in text.split(',').map(str::trim).filter(|_| !text.trim().is_empty()) {
-        if let Some(suite) = OFFERED.iter().find(|suite| **suite == word) {
+        if let Some(suite) = SUPPORTED_SUITES.iter().find(|suite| **suite == word) {
             suites.push(*suite);
-        } else if CBC.contains(&word) {
-            left_out.push(word);
+        } else if CBC_SUITES.contains(&word) {
+            unsupported.push(word);
         } else {
             unknown.push(word);
         }
@@ -301,11 +306,11 @@ fn cipher_suites(
     if !unknown.is_empty() {
         return Err(TlsSettingError::Suites { key, unknown: unknown.join(",") });
     }
-    if !left_out.is_empty() {
+    if !unsupported.is_empty() {
         if suites.is_empty() {
             return Err(TlsSettingError::OnlyCbc { key });
         }
-        let warning = Warning::CipherSuitesLeftOut { key, suites: left_out.join(",") };
+        let warning = Warning::CipherSuitesIgnored { key, suites: unsupported.join(",") };
         if !warnings.contains(&warning) {
             warnings.push(warning);
         }

@@ -2,7 +2,7 @@
 
 use super::metrics_proxy::MetricsProxy;
 use crate::error::ConfigError;
-use crate::read::switch;
+use crate::read::is_enabled;
 use crate::settings::Settings;
 
 const CONTENT_PATH: &str = "ui_config.content_path";
@@ -18,19 +18,19 @@ pub struct UiConfig {
 
 impl UiConfig {
     pub(super) fn build(settings: &Settings) -> Result<Self, ConfigError> {
-        let typed = settings.text_or_empty(CONTENT_PATH);
-        let fits = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '/');
-        if !typed.chars().all(fits) {
-            return Err(ConfigError::ContentPath(typed.to_owned()));
+        let configured = settings.text_or_empty(CONTENT_PATH);
+        let is_valid_char = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '/');
+        if !configured.chars().all(is_valid_char) {
+            return Err(ConfigError::ContentPath(configured.to_owned()));
         }
-        let parts: Vec<&str> = typed.split('/').filter(|part| !part.is_empty()).collect();
+        let parts: Vec<&str> = configured.split('/').filter(|part| !part.is_empty()).collect();
         let content_path = match parts.as_slice() {
             [] => "/ui/".to_owned(),
             // The UI would shadow the HTTP API.
-            ["v1", ..] => return Err(ConfigError::ContentPathOfApi(typed.to_owned())),
+            ["v1", ..] => return Err(ConfigError::ContentPathShadowsApi(configured.to_owned())),
             parts => format!("/{}/", parts.join("/")),
         };
         let metrics_proxy = MetricsProxy::build(settings)?;
-        Ok(Self { enabled: switch(settings, "ui_config.enabled"), content_path, metrics_proxy })
+        Ok(Self { enabled: is_enabled(settings, "ui_config.enabled"), content_path, metrics_proxy })
     }
 }

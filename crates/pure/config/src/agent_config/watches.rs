@@ -9,12 +9,12 @@ pub(super) fn build(
     settings: &Settings,
     warnings: &mut Vec<Warning>,
 ) -> Result<Vec<Watch>, ConfigError> {
-    let typed = settings.placed_blocks("watches").into_iter().enumerate();
-    let watches = typed.map(|(index, (object, origin))| {
-        let is_old = object.contains_key("handler");
-        let old = Warning::DeprecatedKey { old: "watches.handler", new: "watches.args" };
-        if is_old && !warnings.contains(&old) {
-            warnings.push(old);
+    let blocks = settings.blocks_with_origin("watches").into_iter().enumerate();
+    let watches = blocks.map(|(index, (object, origin))| {
+        let uses_handler = object.contains_key("handler");
+        let deprecation = Warning::DeprecatedKey { old: "watches.handler", new: "watches.args" };
+        if uses_handler && !warnings.contains(&deprecation) {
+            warnings.push(deprecation);
         }
         Watch::read(object).map_err(|error| {
             let cause = error.to_string();

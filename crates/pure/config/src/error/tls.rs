@@ -26,7 +26,7 @@ pub enum TlsSettingError {
     OldVersion { key: &'static str, text: String },
     /// Cipher suites are configured although the minimum version is TLS 1.3.
     #[error("{key}: TLS 1.3 cipher suites are not configurable")]
-    SuitesOfTls13 { key: &'static str },
+    SuitesWithTls13 { key: &'static str },
     /// Unknown cipher suite names.
     #[error(
         "{key}: invalid TLS cipher suites: no matching Consul Agent TLS cipher suite found for {unknown}"
@@ -43,7 +43,7 @@ pub enum TlsSettingError {
     OnlyCbc { key: &'static str },
     /// A certificate without a key, or a key without a certificate.
     #[error("{section}: {present} is set and {missing} is not: a certificate needs both")]
-    Half {
+    IncompleteKeyPair {
         section: &'static str,
         /// Full path of the setting that is present.
         present: &'static str,

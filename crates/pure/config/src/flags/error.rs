@@ -29,16 +29,16 @@ impl ArgsError {
 }
 
 /// Builds the error for an integer flag whose value is malformed or out of range.
-pub(super) fn not_integer(flag: &str, typed: &str, error: &ParseIntError) -> FlagError {
-    let why = match error.kind() {
+pub(super) fn not_integer(flag: &str, raw: &str, error: &ParseIntError) -> FlagError {
+    let cause = match error.kind() {
         IntErrorKind::PosOverflow | IntErrorKind::NegOverflow => "value out of range",
         _ => "invalid syntax",
     };
-    let reason = reason("Atoi", typed, why);
-    FlagError::Value { name: flag.to_owned(), value: typed.to_owned(), reason }
+    let reason = reason("Atoi", raw, cause);
+    FlagError::Value { name: flag.to_owned(), value: raw.to_owned(), reason }
 }
 
 /// Formats a parse error like Go's `strconv` package.
-pub(super) fn reason(function: &str, typed: &str, why: &str) -> String {
-    format!("strconv.{function}: parsing {}: {why}", quote(typed))
+pub(super) fn reason(function: &str, raw: &str, cause: &str) -> String {
+    format!("strconv.{function}: parsing {}: {cause}", quote(raw))
 }

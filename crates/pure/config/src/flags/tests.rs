@@ -151,7 +151,7 @@ fn usage_lists_each_flag_once_within_72_columns() {
 #[test]
 fn recognizes_every_consul_agent_flag() {
     // The flags of Consul 1.22.
-    let official = "advertise advertise-wan allow-write-http-from alt-domain auto-reload-config bind bootstrap \
+    let consul_flags = "advertise advertise-wan allow-write-http-from alt-domain auto-reload-config bind bootstrap \
         bootstrap-expect check_output_max_size client config-dir config-file config-format data-dir datacenter \
         default-query-time dev disable-host-node-id disable-keyring-file dns-port domain enable-local-script-checks \
         enable-script-checks encrypt grpc-port grpc-tls-port hcl http-port https-port join join-wan log-file log-json \
@@ -160,7 +160,7 @@ fn recognizes_every_consul_agent_flag() {
         retry-interval-wan retry-join retry-join-wan retry-max retry-max-wan segment serf-lan-allowed-cidrs \
         serf-lan-bind serf-lan-port serf-wan-allowed-cidrs serf-wan-bind serf-wan-port server server-port syslog ui \
         ui-content-path ui-dir";
-    for flag in official.split_whitespace() {
+    for flag in consul_flags.split_whitespace() {
         assert!(Flag::find(flag).is_some(), "-{flag}");
     }
 }

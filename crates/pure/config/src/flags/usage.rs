@@ -6,7 +6,7 @@ use crate::key::{Key, Kind, Support};
 use crate::keys;
 
 /// Flags that do not set a key, as `(name, value placeholder, description)`.
-const OWN: &[(&str, &str, &str)] = &[
+const NON_KEY_FLAGS: &[(&str, &str, &str)] = &[
     (
         "config-dir",
         "value",
@@ -50,13 +50,17 @@ pub struct AgentFlag {
 
 /// Returns all flags of `consul agent`, sorted by name.
 pub fn flags() -> Vec<AgentFlag> {
-    let own = OWN.iter().map(|(name, hint, text)| AgentFlag { name, hint, text: (*text).into() });
-    let of_key = |key: &'static Key| {
+    let non_key = NON_KEY_FLAGS.iter().map(|(name, hint, text)| AgentFlag {
+        name,
+        hint,
+        text: (*text).into(),
+    });
+    let key_flags = |key: &'static Key| {
         let flag =
             |name: &&'static str| AgentFlag { name, hint: placeholder(key.kind), text: text(key) };
         key.flags.iter().map(flag)
     };
-    let mut flags: Vec<AgentFlag> = own.chain(keys::all().flat_map(of_key)).collect();
+    let mut flags: Vec<AgentFlag> = non_key.chain(keys::all().flat_map(key_flags)).collect();
     flags.sort();
     flags
 }
@@ -92,10 +96,10 @@ fn text(key: &Key) -> String {
         None => key.doc.to_owned(),
     };
     match key.support {
-        Support::Later(_) => text.push_str(" (No effect in this version.)"),
-        Support::Refused(_) => text.push_str(" (Not supported; rejected at startup.)"),
+        Support::Unimplemented(_) => text.push_str(" (No effect in this version.)"),
+        Support::Rejected(_) => text.push_str(" (Not supported; rejected at startup.)"),
         Support::Enterprise(_) => text.push_str(" (Enterprise only, no effect.)"),
-        Support::Now | Support::Idle(_) | Support::Deprecated | Support::Ignored => {}
+        Support::Supported | Support::NoOp(_) | Support::Deprecated | Support::Ignored => {}
     }
     if !key.default.is_empty() && key.kind != Kind::Bool {
         text.push_str(&format!(" (default: {})", key.default));

@@ -17,7 +17,7 @@ pub(super) const KEYS: &[Key] = &[
          `async-cache`.",
     )
     .default("extend-cache")
-    .idle(IS_SERVER),
+    .no_op(IS_SERVER),
     key("acl.enable_key_list_policy", Bool, "Requires the `list` permission to list KV keys."),
     key(
         "acl.enable_token_persistence",
@@ -25,10 +25,10 @@ pub(super) const KEYS: &[Key] = &[
         "Persists agent tokens set through the API across restarts.",
     ),
     key("acl.enable_token_replication", Bool, "Replicates tokens from the primary datacenter.")
-        .later("multiple datacenters"),
-    key("acl.policy_ttl", Duration, "Time to cache ACL policies.").default("30s").idle(IS_SERVER),
-    key("acl.role_ttl", Duration, "Time to cache ACL roles.").idle(IS_SERVER),
-    key("acl.token_ttl", Duration, "Time to cache ACL tokens.").default("30s").idle(IS_SERVER),
+        .unimplemented("multiple datacenters"),
+    key("acl.policy_ttl", Duration, "Time to cache ACL policies.").default("30s").no_op(IS_SERVER),
+    key("acl.role_ttl", Duration, "Time to cache ACL roles.").no_op(IS_SERVER),
+    key("acl.token_ttl", Duration, "Time to cache ACL tokens.").default("30s").no_op(IS_SERVER),
     key(
         "acl.disabled_ttl",
         Duration,
@@ -44,7 +44,7 @@ pub(super) const KEYS: &[Key] = &[
         .reloadable(),
     key("acl.tokens.agent", Secret, "Token used for the agent's internal operations.")
         .reloadable()
-        .idle("a server agent has all permissions"),
+        .no_op("a server agent has all permissions"),
     key(
         "acl.tokens.agent_recovery",
         Secret,
@@ -53,14 +53,14 @@ pub(super) const KEYS: &[Key] = &[
     .reloadable(),
     key("acl.tokens.replication", Secret, "Token used to replicate from the primary datacenter.")
         .reloadable()
-        .later("multiple datacenters"),
+        .unimplemented("multiple datacenters"),
     key(
         "acl.tokens.config_file_service_registration",
         Secret,
         "Token used to register services and checks defined in configuration files.",
     )
     .reloadable()
-    .idle("a server agent has all permissions"),
+    .no_op("a server agent has all permissions"),
     key("acl.tokens.dns", Secret, "Token used for DNS queries.").reloadable(),
     key("acl.tokens.managed_service_provider", Blocks, "Tokens of a managed service provider.")
         .enterprise("acl.tokens.managed_service_provider"),

@@ -36,10 +36,10 @@ pub(super) const KEYS: &[Key] = &[
     address("advertise_addr_wan_ipv6", "IPv6 address for the node's `wan_ipv6` tagged address."),
     address("serf_lan", "Address to bind for LAN gossip. Defaults to `bind_addr`.")
         .flags(&["serf-lan-bind"])
-        .idle(NO_GOSSIP),
+        .no_op(NO_GOSSIP),
     address("serf_wan", "Address to bind for WAN gossip. Defaults to `bind_addr`.")
         .flags(&["serf-wan-bind"])
-        .idle(NO_GOSSIP),
+        .no_op(NO_GOSSIP),
     address("client_addr", "Space-separated addresses to bind for HTTP, HTTPS, DNS and gRPC.")
         .default("127.0.0.1")
         .flags(&["client"]),
@@ -95,10 +95,10 @@ pub(super) const KEYS: &[Key] = &[
         .flags(&["serf-wan-port"]),
     key("ports.proxy_min_port", Port, "Lowest port assigned to managed proxies.")
         .default("20000")
-        .later("managed proxies"),
+        .unimplemented("managed proxies"),
     key("ports.proxy_max_port", Port, "Highest port assigned to managed proxies.")
         .default("20255")
-        .later("managed proxies"),
+        .unimplemented("managed proxies"),
     key(
         "ports.sidecar_min_port",
         Port,
@@ -113,11 +113,11 @@ pub(super) const KEYS: &[Key] = &[
     .default("21255"),
     key("ports.expose_min_port", Port, "Lowest port assigned to exposed check paths.")
         .default("21500")
-        .later("exposed check paths"),
+        .unimplemented("exposed check paths"),
     key("ports.expose_max_port", Port, "Highest port assigned to exposed check paths.")
         .default("21755")
-        .later("exposed check paths"),
-    key("unix_sockets.user", String, "User that owns Unix socket files.").refused(SOCKET),
-    key("unix_sockets.group", String, "Group that owns Unix socket files.").refused(SOCKET),
-    key("unix_sockets.mode", String, "Permission bits of Unix socket files.").refused(SOCKET),
+        .unimplemented("exposed check paths"),
+    key("unix_sockets.user", String, "User that owns Unix socket files.").rejected(SOCKET),
+    key("unix_sockets.group", String, "Group that owns Unix socket files.").rejected(SOCKET),
+    key("unix_sockets.mode", String, "Permission bits of Unix socket files.").rejected(SOCKET),
 ];

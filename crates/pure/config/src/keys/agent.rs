@@ -86,17 +86,17 @@ pub(super) const KEYS: &[Key] = &[
         .default("false"),
     key("disable_update_check", Bool, "Disables checking for updates.")
         .default("false")
-        .idle(NO_UPDATES),
+        .no_op(NO_UPDATES),
     key("disable_anonymous_signature", Bool, "Omits the anonymous signature from update checks.")
         .default("false")
         .dev("true")
-        .idle(NO_UPDATES),
+        .no_op(NO_UPDATES),
     key("version", String, "Version for which the file was written.")
-        .idle("it is accepted only because Consul's test harness sets it"),
+        .no_op("it is accepted only because Consul's test harness sets it"),
     key("tagged_addresses", StringMap, "Additional tagged addresses to register for this node.")
-        .later("tagged addresses"),
-    key("locality.region", String, "Region of this node.").later("locality"),
-    key("locality.zone", String, "Zone within the region.").later("locality"),
+        .unimplemented("tagged addresses"),
+    key("locality.region", String, "Region of this node.").unimplemented("locality"),
+    key("locality.zone", String, "Zone within the region.").unimplemented("locality"),
     key(
         "disable_host_node_id",
         Bool,
@@ -104,7 +104,7 @@ pub(super) const KEYS: &[Key] = &[
     )
     .default("true")
     .flags(&["disable-host-node-id"])
-    .later("host-based node IDs"),
+    .unimplemented("host-based node IDs"),
     key("auto_reload_config", Bool, "Reloads the configuration when a configuration file or TLS file changes.")
         .default("false")
         .flags(&["auto-reload-config"]),
@@ -117,38 +117,38 @@ pub(super) const KEYS: &[Key] = &[
         .default("false"),
     key("session_ttl_min", Duration, "Minimum session TTL. Defaults to 10s."),
     key("discovery_max_stale", Duration, "Maximum staleness of service discovery results.")
-        .later("stale reads"),
+        .unimplemented("stale reads"),
     key("use_streaming_backend", Bool, "Uses streaming instead of blocking queries on client agents.")
         .default("true")
-        .later("client agents"),
+        .unimplemented("client agents"),
     key("rpc.enable_streaming", Bool, "Enables the streaming endpoint for client agents. Defaults to true on servers.")
-        .later("client agents"),
+        .unimplemented("client agents"),
     key("cache.entry_fetch_rate", Float, "Maximum fetches per second for each cache entry.")
         .reloadable()
-        .later("client agents"),
+        .unimplemented("client agents"),
     key("cache.entry_fetch_max_burst", Int, "Maximum burst of fetches for each cache entry.")
         .default("2")
         .reloadable()
-        .later("client agents"),
+        .unimplemented("client agents"),
     key("protocol", Int, "Agent protocol version.")
         .default("2")
         .flags(&["protocol"])
-        .later("other protocol versions"),
-    key("server_name", String, "Server name to use for TLS between agents.").later("TLS between agents"),
+        .unimplemented("other protocol versions"),
+    key("server_name", String, "Server name to use for TLS between agents.").unimplemented("TLS between agents"),
     key("server_rejoin_age_max", Duration, "Maximum time a server may be offline and still rejoin the cluster.")
         .default("168h")
-        .later("membership"),
-    key("experiments", StringList, "Experimental features to enable.").later("experiments"),
+        .unimplemented("membership"),
+    key("experiments", StringList, "Experimental features to enable.").unimplemented("experiments"),
     key("snapshot_agent.*", Any, "Settings of the Enterprise snapshot agent.")
-        .later("the snapshot agent"),
-    key("cloud.resource_id", String, "HashiCorp Cloud Platform resource ID.").later("HCP"),
-    key("cloud.client_id", String, "HashiCorp Cloud Platform client ID.").later("HCP"),
+        .unimplemented("the snapshot agent"),
+    key("cloud.resource_id", String, "HashiCorp Cloud Platform resource ID.").unimplemented("HCP"),
+    key("cloud.client_id", String, "HashiCorp Cloud Platform client ID.").unimplemented("HCP"),
     key("cloud.client_secret", crate::key::Kind::Secret, "HashiCorp Cloud Platform client secret.")
-        .later("HCP"),
-    key("cloud.hostname", String, "HashiCorp Cloud Platform API hostname.").later("HCP"),
-    key("cloud.auth_url", String, "HashiCorp Cloud Platform authentication URL.").later("HCP"),
+        .unimplemented("HCP"),
+    key("cloud.hostname", String, "HashiCorp Cloud Platform API hostname.").unimplemented("HCP"),
+    key("cloud.auth_url", String, "HashiCorp Cloud Platform authentication URL.").unimplemented("HCP"),
     key("cloud.scada_address", String, "HashiCorp Cloud Platform SCADA broker address.")
-        .later("HCP"),
+        .unimplemented("HCP"),
     key("license_path", String, "Path to an Enterprise license file.").enterprise("license_path"),
     key("reporting.license.enabled", Bool, "Enables license utilization reporting.")
         .enterprise("reporting.license.enabled"),
@@ -164,6 +164,6 @@ pub(super) const KEYS: &[Key] = &[
         .enterprise("segments"),
     key("audit.enabled", Bool, "Enables the audit log of API requests. See docs/operations/audit.md.").default("false"),
     key("audit.rpc_enabled", Bool, "Includes RPCs between agents in the audit log.")
-        .later("multi-server clusters"),
+        .unimplemented("multi-server clusters"),
     key("audit.sink", Any, "Audit log destinations, one block per file."),
 ];

@@ -6,11 +6,11 @@ use crate::key::{Key, key};
 pub(super) const KEYS: &[Key] = &[
     key("services", Blocks, "Service definitions to register on this node.").reloadable(),
     key("service", Blocks, "A single service definition to register on this node.")
-        .joins("services")
+        .appends_to("services")
         .reloadable(),
     key("checks", Blocks, "Health check definitions for this node or its services.").reloadable(),
     key("check", Blocks, "A single health check definition for this node or one of its services.")
-        .joins("checks")
+        .appends_to("checks")
         .reloadable(),
     key(
         "config_entries.bootstrap",
@@ -43,10 +43,10 @@ pub(super) const KEYS: &[Key] = &[
     key("discard_check_output", Bool, "Discards health check output instead of storing it.")
         .default("false")
         .reloadable()
-        .later("discarding check output"),
+        .unimplemented("discarding check output"),
     key("enable_agent_tls_for_checks", Bool, "Uses the agent's TLS certificate for health checks.")
         .default("false")
-        .later("TLS for checks"),
+        .unimplemented("TLS for checks"),
     key(
         "enable_central_service_config",
         Bool,

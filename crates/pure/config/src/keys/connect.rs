@@ -4,7 +4,7 @@ use crate::key::Kind::{Any, Bool, Duration, Float, Int, Secret, String, StringLi
 use crate::key::{Key, key};
 
 /// Reason why auto-encrypt and auto-config are rejected.
-const AUTO: &str = "traffic between agents would not be encrypted";
+const UNENCRYPTED: &str = "traffic between agents would not be encrypted";
 
 pub(super) const KEYS: &[Key] = &[
     key(
@@ -20,7 +20,7 @@ pub(super) const KEYS: &[Key] = &[
         "Allows tests to register imported services.",
     )
     .default("false")
-    .later("registration of imported services"),
+    .unimplemented("registration of imported services"),
     key("connect.enabled", Bool, "Enables the service mesh.").default("true"),
     key(
         "connect.ca_provider",
@@ -28,7 +28,7 @@ pub(super) const KEYS: &[Key] = &[
         "CA provider. Only `consul`, the built-in CA, is supported.",
     )
     .default("consul")
-    .idle("only `consul` is allowed"),
+    .no_op("only `consul` is allowed"),
     key(
         "connect.ca_config.cluster_id",
         String,
@@ -53,7 +53,7 @@ pub(super) const KEYS: &[Key] = &[
         "Lifetime of intermediate certificates.",
     )
     .default("8760h")
-    .idle("the CA of a primary datacenter has no intermediates"),
+    .no_op("the CA of a primary datacenter has no intermediates"),
     key(
         "connect.ca_config.root_cert_ttl",
         Duration,
@@ -77,27 +77,28 @@ pub(super) const KEYS: &[Key] = &[
         "Maximum number of leaf certificates signed per second.",
     )
     .default("50")
-    .later("a signing rate limit set in the agent configuration"),
+    .unimplemented("a signing rate limit set in the agent configuration"),
     key(
         "connect.ca_config.csr_max_concurrent",
         Int,
         "Maximum number of leaf certificates signed concurrently.",
     )
-    .later("a concurrency limit for certificate signing"),
-    key("connect.ca_config.*", Any, "Settings for other CA providers.").later("other CA providers"),
+    .unimplemented("a concurrency limit for certificate signing"),
+    key("connect.ca_config.*", Any, "Settings for other CA providers.")
+        .unimplemented("other CA providers"),
     key(
         "connect.enable_mesh_gateway_wan_federation",
         Bool,
         "Enables WAN federation through mesh gateways.",
     )
     .default("false")
-    .later("WAN federation"),
+    .unimplemented("WAN federation"),
     key(
         "connect.test_ca_leaf_root_change_spread",
         Duration,
         "Period over which leaf renewals are spread after a root rotation; for tests.",
     )
-    .later("a configurable leaf renewal spread"),
+    .unimplemented("a configurable leaf renewal spread"),
     key(
         "default_intention_policy",
         String,
@@ -107,53 +108,53 @@ pub(super) const KEYS: &[Key] = &[
     key("xds.update_max_per_second", Float, "Maximum xDS updates per second across all proxies.")
         .default("250")
         .reloadable()
-        .later("xDS rate limiting"),
+        .unimplemented("xDS rate limiting"),
     key("primary_gateways", StringList, "Mesh gateway addresses of the primary datacenter.")
         .flags(&["primary-gateway"])
-        .later("WAN federation"),
+        .unimplemented("WAN federation"),
     key(
         "primary_gateways_interval",
         Duration,
         "Interval between attempts to reach the primary gateways.",
     )
     .default("30s")
-    .later("WAN federation"),
+    .unimplemented("WAN federation"),
     key("auto_encrypt.tls", Bool, "Requests a client TLS certificate from the servers.")
-        .refused(AUTO),
+        .rejected(UNENCRYPTED),
     key("auto_encrypt.allow_tls", Bool, "Allows this server to issue TLS certificates to clients.")
-        .refused(AUTO),
+        .rejected(UNENCRYPTED),
     key("auto_encrypt.dns_san", StringList, "Additional DNS SANs for auto-encrypt certificates.")
-        .later("automatic TLS"),
+        .unimplemented("automatic TLS"),
     key("auto_encrypt.ip_san", StringList, "Additional IP SANs for auto-encrypt certificates.")
-        .later("automatic TLS"),
+        .unimplemented("automatic TLS"),
     key("auto_config.enabled", Bool, "Fetches this client's configuration from the servers.")
-        .refused(AUTO),
+        .rejected(UNENCRYPTED),
     key("auto_config.intro_token", Secret, "JWT that authorizes the auto-config request.")
-        .later("automatic configuration"),
+        .unimplemented("automatic configuration"),
     key("auto_config.intro_token_file", String, "Path to a file that contains the intro token.")
-        .later("automatic configuration"),
+        .unimplemented("automatic configuration"),
     key(
         "auto_config.server_addresses",
         StringList,
         "Addresses of the servers to request the configuration from.",
     )
-    .later("automatic configuration"),
+    .unimplemented("automatic configuration"),
     key("auto_config.dns_sans", StringList, "Additional DNS SANs for the auto-config certificate.")
-        .later("automatic configuration"),
+        .unimplemented("automatic configuration"),
     key("auto_config.ip_sans", StringList, "Additional IP SANs for the auto-config certificate.")
-        .later("automatic configuration"),
+        .unimplemented("automatic configuration"),
     key(
         "auto_config.authorization.enabled",
         Bool,
         "Allows this server to serve auto-config requests.",
     )
-    .refused(AUTO),
+    .rejected(UNENCRYPTED),
     key(
         "auto_config.authorization.static.claim_mappings",
         StringMap,
         "Maps JWT claims to variables for use in assertions.",
     )
-    .later("automatic configuration"),
+    .unimplemented("automatic configuration"),
     key("auto_config.authorization.static.*", Any, "Settings for validating intro tokens.")
-        .later("automatic configuration"),
+        .unimplemented("automatic configuration"),
 ];

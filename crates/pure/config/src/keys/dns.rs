@@ -4,7 +4,8 @@ use crate::key::Kind::{Bool, Duration, Int, String, StringList, StringMap};
 use crate::key::{Key, key};
 
 /// Reason why the staleness and cache keys have no effect.
-const OWN_STORE: &str = "DNS queries are served directly from this server's up-to-date state store";
+const LOCAL_STORE: &str =
+    "DNS queries are served directly from this server's up-to-date state store";
 
 pub(super) const KEYS: &[Key] = &[
     key("domain", String, "DNS domain that this agent is authoritative for.")
@@ -33,7 +34,7 @@ pub(super) const KEYS: &[Key] = &[
     )
     .default("true")
     .reloadable()
-    .idle(OWN_STORE),
+    .no_op(LOCAL_STORE),
     key(
         "dns_config.max_stale",
         Duration,
@@ -41,7 +42,7 @@ pub(super) const KEYS: &[Key] = &[
     )
     .default("87600h")
     .reloadable()
-    .idle(OWN_STORE),
+    .no_op(LOCAL_STORE),
     key("dns_config.node_ttl", Duration, "TTL for node lookups.").default("0s").reloadable(),
     key(
         "dns_config.service_ttl",
@@ -86,11 +87,11 @@ pub(super) const KEYS: &[Key] = &[
     key("dns_config.use_cache", Bool, "Serves DNS queries from the agent cache.")
         .default("false")
         .reloadable()
-        .idle(OWN_STORE),
+        .no_op(LOCAL_STORE),
     key("dns_config.cache_max_age", Duration, "Maximum age of cached results; 0s means unlimited.")
         .default("0s")
         .reloadable()
-        .idle(OWN_STORE),
+        .no_op(LOCAL_STORE),
     key("dns_config.soa.refresh", Int, "SOA refresh interval, in seconds.")
         .default("3600")
         .reloadable(),

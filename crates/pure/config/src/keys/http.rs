@@ -11,17 +11,17 @@ pub(super) const KEYS: &[Key] = &[
         "Networks (CIDR) that are allowed to call write endpoints.",
     )
     .flags(&["allow-write-http-from"])
-    .refused("writes would be accepted from any address"),
+    .rejected("writes would be accepted from any address"),
     key("http_config.block_endpoints", StringList, "Path prefixes to block with status 403.")
-        .refused("the endpoints would remain accessible"),
+        .rejected("the endpoints would remain accessible"),
     key("http_config.use_cache", Bool, "Allow `?cached`.").default("true"),
     key("http_config.max_header_bytes", Int, "Maximum size of request headers, in bytes.")
-        .later("a configurable HTTP header limit"),
+        .unimplemented("a configurable HTTP header limit"),
     key(
         "disable_http_unprintable_char_filter",
         Bool,
         "Allows unprintable characters in URL paths.",
     )
     .default("false")
-    .later("an option to disable the path filter"),
+    .unimplemented("an option to disable the path filter"),
 ];

@@ -13,42 +13,42 @@ pub(super) const KEYS: &[Key] = &[
         "Addresses of agents in this datacenter to join, retrying until successful.",
     )
     .flags(&["retry-join"])
-    .later(CAPABILITY),
+    .unimplemented(CAPABILITY),
     key(
         "retry_join_wan",
         StringList,
         "Addresses of servers in other datacenters to join, retrying until successful.",
     )
     .flags(&["retry-join-wan"])
-    .later(CAPABILITY),
+    .unimplemented(CAPABILITY),
     key("retry_interval", Duration, "Interval between join attempts.")
         .default("30s")
         .flags(&["retry-interval"])
-        .later(CAPABILITY),
+        .unimplemented(CAPABILITY),
     key("retry_interval_wan", Duration, "Interval between WAN join attempts.")
         .default("30s")
         .flags(&["retry-interval-wan"])
-        .later(CAPABILITY),
+        .unimplemented(CAPABILITY),
     key("retry_max", Int, "Maximum number of join attempts; 0 means unlimited.")
         .default("0")
         .flags(&["retry-max"])
-        .later(CAPABILITY),
+        .unimplemented(CAPABILITY),
     key("retry_max_wan", Int, "Maximum number of WAN join attempts; 0 means unlimited.")
         .default("0")
         .flags(&["retry-max-wan"])
-        .later(CAPABILITY),
+        .unimplemented(CAPABILITY),
     key("rejoin_after_leave", Bool, "Rejoins the cluster on startup even after a graceful leave.")
         .default("false")
         .flags(&["rejoin"])
-        .later(CAPABILITY),
+        .unimplemented(CAPABILITY),
     key("reconnect_timeout", Duration, "Time until a failed member is removed from the cluster.")
-        .later(CAPABILITY),
+        .unimplemented(CAPABILITY),
     key("reconnect_timeout_wan", Duration, "Time until a failed WAN member is removed.")
-        .later(CAPABILITY),
+        .unimplemented(CAPABILITY),
     key(
         "advertise_reconnect_timeout",
         Duration,
         "Overrides `reconnect_timeout` on other agents for this client.",
     )
-    .later(CAPABILITY),
+    .unimplemented(CAPABILITY),
 ];

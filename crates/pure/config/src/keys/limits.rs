@@ -43,18 +43,18 @@ pub(super) const KEYS: &[Key] = &[
     key("limits.rpc_client_timeout", Duration, "Timeout for non-blocking RPCs to a server.")
         .default("60s")
         .reloadable()
-        .later("client agents"),
+        .unimplemented("client agents"),
     key(
         "limits.rpc_handshake_timeout",
         Duration,
         "Handshake timeout for RPC connections between agents.",
     )
     .default("5s")
-    .later("RPC connection limits"),
+    .unimplemented("RPC connection limits"),
     key("limits.rpc_max_burst", Int, "Maximum burst of RPCs from a client agent.")
         .default("1000")
         .reloadable()
-        .later("client agents"),
+        .unimplemented("client agents"),
     key(
         "limits.rpc_max_conns_per_client",
         Int,
@@ -62,7 +62,7 @@ pub(super) const KEYS: &[Key] = &[
     )
     .default("100")
     .reloadable()
-    .later("RPC connection limits"),
+    .unimplemented("RPC connection limits"),
     key(
         "limits.rpc_rate",
         Float,
@@ -70,7 +70,7 @@ pub(super) const KEYS: &[Key] = &[
     )
     .default("-1")
     .reloadable()
-    .later("client agents"),
+    .unimplemented("client agents"),
     key(
         "performance.raft_multiplier",
         Int,
@@ -78,14 +78,14 @@ pub(super) const KEYS: &[Key] = &[
     )
     .default("5")
     .dev("1")
-    .idle("a single server does not depend on Raft timeouts"),
+    .no_op("a single server does not depend on Raft timeouts"),
     key(
         "performance.leave_drain_time",
         Duration,
         "Time that a leaving server continues to serve requests.",
     )
     .default("5s")
-    .later("multi-server clusters"),
+    .unimplemented("multi-server clusters"),
     key("performance.rpc_hold_timeout", Duration, "Maximum time a request waits for a leader.")
         .default("7s"),
     key(
@@ -102,5 +102,5 @@ pub(super) const KEYS: &[Key] = &[
     .default("20s"),
     key("performance.enable_xds_load_balancing", Bool, "Balances xDS streams across servers.")
         .default("true")
-        .later("mesh"),
+        .unimplemented("mesh"),
 ];

@@ -36,6 +36,6 @@ pub(super) const KEYS: &[Key] = &[
     key("enable_syslog", Bool, "Also sends logs to syslog.")
         .default("false")
         .flags(&["syslog"])
-        .later("syslog"),
-    key("syslog_facility", String, "Syslog facility.").default("LOCAL0").later("syslog"),
+        .unimplemented("syslog"),
+    key("syslog_facility", String, "Syslog facility.").default("LOCAL0").unimplemented("syslog"),
 ];

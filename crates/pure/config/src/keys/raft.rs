@@ -4,17 +4,17 @@ use crate::key::Kind::{Bool, Duration, Int, String};
 use crate::key::{Key, key};
 
 /// The missing feature that the Raft log keys depend on.
-const LOG: &str = "Raft log tuning";
+const LOG_TUNING: &str = "Raft log tuning";
 
 pub(super) const KEYS: &[Key] = &[
     key("raft_protocol", Int, "Raft protocol version.")
         .default("3")
         .flags(&["raft-protocol"])
-        .idle("only 3 is allowed"),
+        .no_op("only 3 is allowed"),
     key("raft_snapshot_threshold", Int, "Minimum number of log entries between snapshots.")
         .default("16384")
         .reloadable()
-        .later(LOG),
+        .unimplemented(LOG_TUNING),
     key(
         "raft_snapshot_interval",
         Duration,
@@ -22,34 +22,35 @@ pub(super) const KEYS: &[Key] = &[
     )
     .default("30s")
     .reloadable()
-    .later(LOG),
+    .unimplemented(LOG_TUNING),
     key("raft_trailing_logs", Int, "Log entries to keep after a snapshot.")
         .default("10240")
         .reloadable()
-        .later(LOG),
+        .unimplemented(LOG_TUNING),
     key("raft_prevote_disabled", Bool, "Disables the Raft pre-vote phase.")
         .default("false")
-        .later(LOG),
-    key("raft_logstore.backend", String, "Storage backend of Consul's Raft log.").later(LOG),
+        .unimplemented(LOG_TUNING),
+    key("raft_logstore.backend", String, "Storage backend of Consul's Raft log.")
+        .unimplemented(LOG_TUNING),
     key("raft_logstore.disable_log_cache", Bool, "Disables the in-memory Raft log cache.")
-        .later(LOG),
+        .unimplemented(LOG_TUNING),
     key("raft_logstore.verification.enabled", Bool, "Enables online verification of the Raft log.")
-        .later(LOG),
+        .unimplemented(LOG_TUNING),
     key(
         "raft_logstore.verification.interval",
         Duration,
         "Interval between Raft log verifications.",
     )
-    .later(LOG),
+    .unimplemented(LOG_TUNING),
     key(
         "raft_logstore.boltdb.no_freelist_sync",
         Bool,
         "Disables freelist syncing in Consul's BoltDB backend.",
     )
-    .later(LOG),
+    .unimplemented(LOG_TUNING),
     key("raft_logstore.wal.segment_size_mb", Int, "Segment size of Consul's WAL backend, in MB.")
         .default("64")
-        .later(LOG),
+        .unimplemented(LOG_TUNING),
     key("autopilot.cleanup_dead_servers", Bool, "Removes dead servers when a replacement joins.")
         .default("true"),
     key(

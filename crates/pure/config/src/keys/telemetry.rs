@@ -29,11 +29,12 @@ pub(super) const KEYS: &[Key] = &[
         Bool,
         "Disables per-partition and per-namespace usage metrics.",
     )
-    .later(EXPORT),
-    key("telemetry.enable_host_metrics", Bool, "Enables host resource metrics.").later(EXPORT),
+    .unimplemented(EXPORT),
+    key("telemetry.enable_host_metrics", Bool, "Enables host resource metrics.")
+        .unimplemented(EXPORT),
     key("telemetry.retry_failed_connection", Bool, "Retries failed connections to metrics sinks.")
         .default("true")
-        .idle("failed connections are always retried"),
+        .no_op("failed connections are always retried"),
     key("telemetry.statsd_address", String, "Address of a StatsD server to send metrics to (UDP)."),
     key(
         "telemetry.statsite_address",
@@ -47,31 +48,33 @@ pub(super) const KEYS: &[Key] = &[
     ),
     key("telemetry.dogstatsd_tags", StringList, "Tags added to every DogStatsD metric."),
     key("telemetry.circonus_api_app", String, "Application name for the Circonus API token.")
-        .later(EXPORT),
-    key("telemetry.circonus_api_token", Secret, "Circonus API token.").later(EXPORT),
-    key("telemetry.circonus_api_url", String, "Circonus API URL.").later(EXPORT),
-    key("telemetry.circonus_broker_id", String, "Circonus broker ID.").later(EXPORT),
+        .unimplemented(EXPORT),
+    key("telemetry.circonus_api_token", Secret, "Circonus API token.").unimplemented(EXPORT),
+    key("telemetry.circonus_api_url", String, "Circonus API URL.").unimplemented(EXPORT),
+    key("telemetry.circonus_broker_id", String, "Circonus broker ID.").unimplemented(EXPORT),
     key("telemetry.circonus_broker_select_tag", String, "Tag used to select a Circonus broker.")
-        .later(EXPORT),
+        .unimplemented(EXPORT),
     key("telemetry.circonus_check_display_name", String, "Display name of the Circonus check.")
-        .later(EXPORT),
+        .unimplemented(EXPORT),
     key(
         "telemetry.circonus_check_force_metric_activation",
         String,
         "Reactivates disabled metrics of the Circonus check.",
     )
-    .later(EXPORT),
-    key("telemetry.circonus_check_id", String, "Circonus check ID.").later(EXPORT),
+    .unimplemented(EXPORT),
+    key("telemetry.circonus_check_id", String, "Circonus check ID.").unimplemented(EXPORT),
     key("telemetry.circonus_check_instance_id", String, "Instance ID of the Circonus check.")
-        .later(EXPORT),
+        .unimplemented(EXPORT),
     key("telemetry.circonus_check_search_tag", String, "Tag used to find the Circonus check.")
-        .later(EXPORT),
-    key("telemetry.circonus_check_tags", String, "Tags added to the Circonus check.").later(EXPORT),
+        .unimplemented(EXPORT),
+    key("telemetry.circonus_check_tags", String, "Tags added to the Circonus check.")
+        .unimplemented(EXPORT),
     key(
         "telemetry.circonus_submission_interval",
         String,
         "Interval between submissions to Circonus.",
     )
-    .later(EXPORT),
-    key("telemetry.circonus_submission_url", String, "Circonus submission URL.").later(EXPORT),
+    .unimplemented(EXPORT),
+    key("telemetry.circonus_submission_url", String, "Circonus submission URL.")
+        .unimplemented(EXPORT),
 ];

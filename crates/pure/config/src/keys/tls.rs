@@ -112,27 +112,27 @@ const fn works(key: Key) -> Key {
 }
 
 const fn always(key: Key) -> Key {
-    key.reloadable().idle("the automatic certificate is always used if no other is configured")
+    key.reloadable().no_op("the automatic certificate is always used if no other is configured")
 }
 
 const fn between_agents(key: Key) -> Key {
-    key.reloadable().later(NO_TRAFFIC)
+    key.reloadable().unimplemented(NO_TRAFFIC)
 }
 
 const fn of_checks(key: Key) -> Key {
-    key.reloadable().later(CHECKS)
+    key.reloadable().unimplemented(CHECKS)
 }
 
 const fn not_outgoing(key: Key) -> Key {
-    key.reloadable().refused(NOT_OUTGOING)
+    key.reloadable().rejected(NOT_OUTGOING)
 }
 
 const fn agents_only(key: Key) -> Key {
-    key.reloadable().refused(AGENTS_ONLY)
+    key.reloadable().rejected(AGENTS_ONLY)
 }
 
 const fn grpc_only(key: Key) -> Key {
-    key.reloadable().refused(GRPC_ONLY)
+    key.reloadable().rejected(GRPC_ONLY)
 }
 
 pub(super) const KEYS: &[Key] = &joined();

@@ -17,21 +17,21 @@ pub(super) const KEYS: &[Key] = &[
         "Directory of a custom web UI to serve instead of the built-in one.",
     )
     .flags(&["ui-dir"])
-    .later("serving a custom UI"),
+    .unimplemented("serving a custom UI"),
     key("ui_config.metrics_provider", String, "Metrics provider for the UI.")
-        .later("metrics in the UI"),
+        .unimplemented("metrics in the UI"),
     key(
         "ui_config.metrics_provider_files",
         StringList,
         "JavaScript files that implement the metrics provider.",
     )
-    .later("metrics in the UI"),
+    .unimplemented("metrics in the UI"),
     key(
         "ui_config.metrics_provider_options_json",
         String,
         "Options for the metrics provider, as JSON.",
     )
-    .later("metrics in the UI"),
+    .unimplemented("metrics in the UI"),
     key(
         "ui_config.metrics_proxy.base_url",
         String,
@@ -55,5 +55,5 @@ pub(super) const KEYS: &[Key] = &[
         StringMap,
         "URL templates for links to external dashboards.",
     )
-    .later("links to dashboards"),
+    .unimplemented("links to dashboards"),
 ];

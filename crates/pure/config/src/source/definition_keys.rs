@@ -5,31 +5,36 @@ use model::agent::{CheckDefinition, ServiceDefinition};
 use serde_json::Value;
 use syntax::{
     decoder::{Problem, problems},
-    hcl::{Places, Position},
+    hcl::{KeyPositions, Position},
 };
 
 use super::{KeyProblem, join};
 use crate::key::Key;
 
 /// Returns the unknown keys in the definitions under `key`, which the source spells as `name`.
-pub(super) fn unknown(key: &Key, name: &str, value: &Value, places: &Places) -> Vec<KeyProblem> {
+pub(super) fn unknown(
+    key: &Key,
+    name: &str,
+    value: &Value,
+    positions: &KeyPositions,
+) -> Vec<KeyProblem> {
     let read: fn(&Value) -> Vec<Problem> = match (key.path, key.into) {
-        ("services", _) | (_, "services") => |typed| problems(typed, ServiceDefinition::read),
-        ("checks", _) | (_, "checks") => |typed| problems(typed, CheckDefinition::read),
+        ("services", _) | (_, "services") => |raw| problems(raw, ServiceDefinition::read),
+        ("checks", _) | (_, "checks") => |raw| problems(raw, CheckDefinition::read),
         _ => return Vec::new(),
     };
-    let typed = value.as_array().into_iter().flatten();
-    let unknown = typed.flat_map(read).filter_map(|problem| {
-        let Problem::Unknown { path, meant } = problem else { return None };
+    let raw = value.as_array().into_iter().flatten();
+    let unknown = raw.flat_map(read).filter_map(|problem| {
+        let Problem::Unknown { path, meant: suggestion } = problem else { return None };
         let section = path.rsplit_once('.').map_or("", |(section, _)| section);
-        let meant = meant.map(|meant| {
+        let suggestion = suggestion.map(|suggestion| {
             let is_snake = !path.contains(char::is_uppercase);
-            join(section, &if is_snake { snake_case(meant) } else { meant.to_owned() })
+            join(section, &if is_snake { snake_case(suggestion) } else { suggestion.to_owned() })
         });
         Some(KeyProblem::Unknown {
-            position: position(places, &path),
+            position: position(positions, &path),
             path: join(name, &path),
-            meant: meant.map(|meant| join(name, &meant)),
+            suggestion: suggestion.map(|suggestion| join(name, &suggestion)),
         })
     });
     unknown.collect()
@@ -37,12 +42,12 @@ pub(super) fn unknown(key: &Key, name: &str, value: &Value, places: &Places) -> 
 
 /// Returns the position of the key at `path`. List indexes are ignored, because elements share one
 /// position map.
-fn position(places: &Places, path: &str) -> Option<Position> {
+fn position(positions: &KeyPositions, path: &str) -> Option<Position> {
     let (section, key) = path.rsplit_once('.').unwrap_or(("", path));
     let sections = section.split('.').filter(|name| !name.is_empty());
-    let name = |typed: &str| typed.split('[').next().unwrap_or_default().to_owned();
-    let inside = sections.fold(places, |places, section| places.inside(&name(section)));
-    inside.position(key)
+    let name = |raw: &str| raw.split('[').next().unwrap_or_default().to_owned();
+    let nested = sections.fold(positions, |positions, section| positions.child(&name(section)));
+    nested.position(key)
 }
 
 /// Converts to snake case: `EnableTagOverride` to `enable_tag_override`, `TLSServerName` to
@@ -69,7 +74,7 @@ mod tests {
     use super::snake_case;
     use crate::{Format, Source};
 
-    fn refusal(format: Format, text: &str) -> String {
+    fn parse_error(format: Format, text: &str) -> String {
         Source::parse("web.hcl", text, format).unwrap_err().to_string()
     }
 
@@ -78,20 +83,20 @@ mod tests {
         let text =
             "service {\n  name = \"web\"\n  prot = 80\n  check {\n    intervall = \"1s\"\n  }\n}";
         assert_eq!(
-            refusal(Format::Hcl, text),
+            parse_error(Format::Hcl, text),
             "failed to parse web.hcl: 2 errors occurred:\n\
              \t* invalid config key service.check.intervall (line 5, column 5; did you mean service.check.interval?)\n\
              \t* invalid config key service.prot (line 3, column 3; did you mean service.port?)\n\n"
         );
         let text = "{\"services\": [{\"name\": \"a\"},\n {\"Name\": \"b\", \"Checks\": [{\"HTPP\": \"x\"}]}]}";
         assert_eq!(
-            refusal(Format::Json, text),
+            parse_error(Format::Json, text),
             "failed to parse web.hcl: 1 error occurred:\n\
              \t* invalid config key services.Checks[0].HTPP (line 2, column 28; did you mean services.Checks[0].HTTP?)\n\n"
         );
         let text = "check {\n  id = \"a\"\n  tll = \"1m\"\n}";
         assert!(
-            refusal(Format::Hcl, text)
+            parse_error(Format::Hcl, text)
                 .contains("check.tll (line 3, column 3; did you mean check.ttl?)")
         );
     }

@@ -36,10 +36,10 @@ pub enum KeyProblem {
         /// Source position, if known.
         position: Option<Position>,
         /// A valid key within edit distance two.
-        meant: Option<String>,
+        suggestion: Option<String>,
     },
     /// The value has the wrong type for the key.
-    WrongForm {
+    WrongType {
         /// Dotted path of the key.
         path: String,
         /// Expected type, with its article ("a string").
@@ -55,20 +55,22 @@ pub enum KeyProblem {
 /// contain any character, so they are escaped to keep each error on one line.
 impl fmt::Display for KeyProblem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (position, meant) = match self {
-            Self::Unknown { path, position, meant } => {
+        let (position, suggestion) = match self {
+            Self::Unknown { path, position, suggestion } => {
                 write!(f, "invalid config key {}", path.escape_debug())?;
-                (position, meant.as_deref())
+                (position, suggestion.as_deref())
             }
-            Self::WrongForm { path, expected, found, position } => {
+            Self::WrongType { path, expected, found, position } => {
                 write!(f, "{} must be {expected}, not {found}", path.escape_debug())?;
                 (position, None)
             }
         };
-        match (position, meant) {
-            (Some(position), Some(meant)) => write!(f, " ({position}; did you mean {meant}?)"),
+        match (position, suggestion) {
+            (Some(position), Some(suggestion)) => {
+                write!(f, " ({position}; did you mean {suggestion}?)")
+            }
             (Some(position), None) => write!(f, " ({position})"),
-            (None, Some(meant)) => write!(f, " (did you mean {meant}?)"),
+            (None, Some(suggestion)) => write!(f, " (did you mean {suggestion}?)"),
             (None, None) => Ok(()),
         }
     }

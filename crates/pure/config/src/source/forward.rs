@@ -11,25 +11,25 @@ use crate::warning::Warning;
 /// Rewrites settings to their canonical keys, with a warning for each deprecated key.
 ///
 /// If a source sets both the old and the new key, the new one wins; lists are concatenated.
-pub(super) fn to_new_names(settings: Vec<Setting>) -> Source {
+pub(super) fn canonicalize(settings: Vec<Setting>) -> Source {
     let (old, mut current): (Vec<Setting>, Vec<Setting>) =
         settings.into_iter().partition(|setting| !setting.key.into.is_empty());
     let mut warnings: Vec<Warning> = current
         .iter()
         .filter(|setting| setting.key.support == Support::Ignored)
-        .map(|setting| Warning::WithoutEffect { key: setting.key.path })
+        .map(|setting| Warning::ObsoleteKey { key: setting.key.path })
         .collect();
-    spare_grpc(&old, &mut current);
+    exempt_grpc(&old, &mut current);
     for setting in old {
         let Some(key) = keys::find(setting.key.into) else { continue };
         if setting.key.support == Support::Deprecated {
             warnings.push(Warning::DeprecatedKey { old: setting.key.path, new: key.path });
         }
         let moved = Setting { key, path: key.path.to_owned(), ..setting };
-        let place = current.iter().position(|other| other.path == key.path);
-        match place.and_then(|place| current.get_mut(place)) {
+        let index = current.iter().position(|other| other.path == key.path);
+        match index.and_then(|index| current.get_mut(index)) {
             None => current.push(moved),
-            Some(same) => append(&mut same.value, moved.value),
+            Some(existing) => append(&mut existing.value, moved.value),
         }
     }
     Source { settings: current, warnings }
@@ -37,9 +37,9 @@ pub(super) fn to_new_names(settings: Vec<Setting>) -> Source {
 
 /// Keeps the deprecated `verify_incoming` from reaching `tls.grpc` through `tls.defaults`. It
 /// predates client certificate verification on gRPC.
-fn spare_grpc(old: &[Setting], current: &mut Vec<Setting>) {
+fn exempt_grpc(old: &[Setting], current: &mut Vec<Setting>) {
     let Some(key) = keys::find("tls.grpc.verify_incoming") else { return };
-    let Some(typed) = old.iter().find(|setting| setting.key.path == "verify_incoming") else {
+    let Some(legacy) = old.iter().find(|setting| setting.key.path == "verify_incoming") else {
         return;
     };
     if current.iter().all(|setting| setting.key.path != key.path) {
@@ -48,7 +48,7 @@ fn spare_grpc(old: &[Setting], current: &mut Vec<Setting>) {
             key,
             path,
             value: Value::Bool(false),
-            origin: typed.origin.clone(),
+            origin: legacy.origin.clone(),
         });
     }
 }

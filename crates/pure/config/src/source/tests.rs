@@ -148,10 +148,10 @@ fn single_definitions_are_appended_to_lists() {
 #[test]
 fn every_default_parses() {
     for dev in [false, true] {
-        let typed = keys::all()
+        let expected = keys::all()
             .filter(|key| !key.default.is_empty() || (dev && !key.dev.is_empty()))
             .count();
-        assert_eq!(Source::defaults(dev).settings.len(), typed);
+        assert_eq!(Source::defaults(dev).settings.len(), expected);
     }
 }
 

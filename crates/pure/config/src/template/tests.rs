@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::interface::tests::machine;
 
-const CLOUD: &str = "
+const CLOUD_HOST: &str = "
     lo      127.0.0.1/8
     lo      ::1/128
     eth0    203.0.114.7/24   default
@@ -16,13 +16,13 @@ const CLOUD: &str = "
     wg0     100.64.3.1/32
 ";
 
-fn found(template: &str) -> Result<String, String> {
-    expand(template, &machine(CLOUD)).map_err(|error| error.to_string())
+fn expand_on_host(template: &str) -> Result<String, String> {
+    expand(template, &machine(CLOUD_HOST)).map_err(|error| error.to_string())
 }
 
 fn check(cases: &[(&str, &str)]) {
     for (template, expected) in cases {
-        assert_eq!(found(template).as_deref(), Ok(*expected), "{template}");
+        assert_eq!(expand_on_host(template).as_deref(), Ok(*expected), "{template}");
     }
 }
 
@@ -114,7 +114,7 @@ fn reports_template_errors() {
             "\"weight\" is not one of address, default, name, port, private, size, type",
         ),
     ] {
-        assert_eq!(found(template), Err(expected.to_owned()), "{template}");
+        assert_eq!(expand_on_host(template), Err(expected.to_owned()), "{template}");
     }
 }
 
@@ -123,10 +123,10 @@ proptest! {
     fn arbitrary_templates_never_panic(
         text in "([{}()|.\"`\\\\ -]|GetAllInterfaces|limit|math|offset|\"network\"|attr|-?[0-9]{1,20}|ä){0,24}",
     ) {
-        let machine = machine(CLOUD);
-        let _ = expand(&text, &machine);
-        let _ = expand(&format!("{{{{ {text} }}}}"), &machine);
+        let interfaces = machine(CLOUD_HOST);
+        let _ = expand(&text, &interfaces);
+        let _ = expand(&format!("{{{{ {text} }}}}"), &interfaces);
         let math = format!("{{{{ . | math \"network\" \"{text}\" | join \"last_usable\" \" \" }}}}");
-        let _ = expand(&math, &machine);
+        let _ = expand(&math, &interfaces);
     }
 }

@@ -3,12 +3,12 @@
 use model::Secret;
 use serde_json::{Map, Value};
 
-use super::{HttpHandler, Parameters, Question, WatchError, WatchHandler};
+use super::{HttpHandler, Parameters, WatchError, WatchHandler, WatchQuery};
 
 /// A watch run by the agent: a query and its handler.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Watch {
-    /// `type`: a watch type accepted by [`Question::new`].
+    /// `type`: a watch type accepted by [`WatchQuery::new`].
     pub kind: String,
     /// `datacenter`; empty for the local datacenter.
     pub datacenter: String,
@@ -16,22 +16,22 @@ pub struct Watch {
     pub token: Secret<String>,
     /// `stale`: allows any server to serve the query.
     pub stale: bool,
-    pub question: Question,
+    pub query: WatchQuery,
     pub handler: WatchHandler,
 }
 
 impl Watch {
     /// Parses and validates a `watches` entry.
-    pub(crate) fn read(typed: Map<String, Value>) -> Result<Self, WatchError> {
-        let mut typed = Typed(typed);
-        let (datacenter, token) = (typed.text("datacenter")?, typed.text("token")?);
-        let kind = typed.text("type")?;
-        let handler = typed.handler()?;
-        let (stale, passing_only) = (typed.switch("stale")?, typed.switch("passingonly")?);
-        let tags = typed.texts("tag", "a string or []string")?;
+    pub(crate) fn read(raw: Map<String, Value>) -> Result<Self, WatchError> {
+        let mut raw = RawFields(raw);
+        let (datacenter, token) = (raw.text("datacenter")?, raw.text("token")?);
+        let kind = raw.text("type")?;
+        let handler = raw.handler()?;
+        let (stale, passing_only) = (raw.boolean("stale")?, raw.boolean("passingonly")?);
+        let tags = raw.strings("tag", "a string or []string")?;
         let [key, prefix, service, state, name, filter] =
-            ["key", "prefix", "service", "state", "name", "filter"].map(|name| typed.text(name));
-        let question = Question::new(
+            ["key", "prefix", "service", "state", "name", "filter"].map(|name| raw.text(name));
+        let query = WatchQuery::new(
             &kind,
             &Parameters {
                 key: &key?,
@@ -45,55 +45,55 @@ impl Watch {
                 stale: stale.unwrap_or_default(),
             },
         )?;
-        typed.all_known(&kind)?;
+        raw.reject_unknown(&kind)?;
         Ok(Self {
             kind,
             datacenter,
             token: Secret::new(token),
             stale: stale.unwrap_or_default(),
-            question,
+            query,
             handler,
         })
     }
 }
 
 /// The fields of an entry that have not been consumed yet.
-struct Typed(Map<String, Value>);
+struct RawFields(Map<String, Value>);
 
-impl Typed {
+impl RawFields {
     fn text(&mut self, name: &'static str) -> Result<String, WatchError> {
         match self.0.remove(name) {
             None => Ok(String::new()),
             Some(Value::String(text)) => Ok(text),
-            Some(_) => Err(WatchError::Form { name, expected: "a string" }),
+            Some(_) => Err(WatchError::WrongType { name, expected: "a string" }),
         }
     }
 
-    fn switch(&mut self, name: &'static str) -> Result<Option<bool>, WatchError> {
+    fn boolean(&mut self, name: &'static str) -> Result<Option<bool>, WatchError> {
         match self.0.remove(name) {
             None => Ok(None),
             Some(Value::Bool(on)) => Ok(Some(on)),
-            Some(_) => Err(WatchError::Form { name, expected: "a boolean" }),
+            Some(_) => Err(WatchError::WrongType { name, expected: "a boolean" }),
         }
     }
 
-    fn texts(
+    fn strings(
         &mut self,
         name: &'static str,
         expected: &'static str,
     ) -> Result<Vec<String>, WatchError> {
-        let wrong = || WatchError::Form { name, expected };
+        let invalid = || WatchError::WrongType { name, expected };
         match self.0.remove(name) {
             None => Ok(Vec::new()),
             Some(Value::String(text)) => Ok(vec![text]),
             Some(Value::Array(items)) => {
                 let texts = items.into_iter().map(|item| match item {
                     Value::String(text) => Ok(text),
-                    _ => Err(wrong()),
+                    _ => Err(invalid()),
                 });
                 texts.collect()
             }
-            Some(_) => Err(wrong()),
+            Some(_) => Err(invalid()),
         }
     }
 
@@ -105,30 +105,30 @@ impl Typed {
             _ => return Err(WatchError::HandlerType(kind)),
         };
         let shell = Some(self.text("handler")?).filter(|line| !line.is_empty());
-        let args = Some(self.texts("args", "a list of strings")?).filter(|args| !args.is_empty());
+        let args = Some(self.strings("args", "a list of strings")?).filter(|args| !args.is_empty());
         match (shell, args, is_http) {
             (Some(line), None, false) => Ok(WatchHandler::Shell(Secret::new(line))),
             (None, Some(args), false) => Ok(WatchHandler::Program(Secret::new(args))),
             (None, None, true) => {
-                let typed = self.0.remove("http_handler_config");
-                let typed = typed.ok_or(WatchError::NoHttpHandler)?;
-                Ok(WatchHandler::Http(HttpHandler::read(&typed)?))
+                let raw = self.0.remove("http_handler_config");
+                let raw = raw.ok_or(WatchError::NoHttpHandler)?;
+                Ok(WatchHandler::Http(HttpHandler::read(&raw)?))
             }
             (None, None, false) => Err(WatchError::NoHandler),
-            _ => Err(WatchError::SeveralHandlers),
+            _ => Err(WatchError::MultipleHandlers),
         }
     }
 
     /// Rejects any fields that were not consumed.
-    fn all_known(self, kind: &str) -> Result<(), WatchError> {
-        const OF_ALL: [&str; 6] =
+    fn reject_unknown(self, kind: &str) -> Result<(), WatchError> {
+        const COMMON_FIELDS: [&str; 6] =
             ["type", "datacenter", "token", "args", "handler_type", "http_handler_config"];
-        let given: Vec<String> = self.0.into_iter().map(|(name, _)| name).collect();
-        if given.is_empty() {
+        let unknown: Vec<String> = self.0.into_iter().map(|(name, _)| name).collect();
+        if unknown.is_empty() {
             return Ok(());
         }
-        let takes = [Question::takes(kind)?, &OF_ALL].concat();
-        Err(WatchError::Invalid { given, kind: kind.to_owned(), takes })
+        let allowed = [WatchQuery::allowed_parameters(kind)?, &COMMON_FIELDS].concat();
+        Err(WatchError::Invalid { given: unknown, kind: kind.to_owned(), allowed })
     }
 }
 
@@ -139,8 +139,8 @@ mod tests {
     use super::*;
 
     fn read(hcl: &str) -> Result<Watch, String> {
-        let typed = syntax::hcl::parse(hcl).unwrap();
-        Watch::read(typed.as_object().unwrap().clone()).map_err(|error| error.to_string())
+        let raw = syntax::hcl::parse(hcl).unwrap();
+        Watch::read(raw.as_object().unwrap().clone()).map_err(|error| error.to_string())
     }
 
     #[test]
@@ -150,11 +150,8 @@ mod tests {
              datacenter = \"dc2\" token = \"hunter2\" stale = true args = [\"/bin/tell\", \"me\"]",
         );
         let watch = watch.unwrap();
-        assert_eq!(
-            (watch.question.endpoint, &*watch.question.name),
-            ("/v1/health/service/", "web")
-        );
-        assert_eq!(watch.question.parameters.len(), 3);
+        assert_eq!((watch.query.endpoint, &*watch.query.name), ("/v1/health/service/", "web"));
+        assert_eq!(watch.query.parameters.len(), 3);
         assert!(watch.stale && watch.datacenter == "dc2" && watch.token.expose() == "hunter2");
         let args = vec!["/bin/tell".to_owned(), "me".to_owned()];
         assert_eq!(watch.handler, WatchHandler::Program(Secret::new(args)));
@@ -185,7 +182,7 @@ mod tests {
     #[test]
     fn rejects_invalid_watches_with_consul_messages() {
         let program = "args = [\"x\"]";
-        for (typed, refusal) in [
+        for (raw, expected) in [
             (program.to_owned(), "Watch type must be specified; valid types are key"),
             (format!("type = \"x\" {program}"), "Unsupported watch type: x; valid types are key"),
             (format!("type = \"key\" {program}"), "Must specify a single key to watch"),
@@ -226,8 +223,8 @@ mod tests {
                 "Failed to parse 'http_handler_config': Failed to parse timeout: ",
             ),
         ] {
-            let error = read(&typed).unwrap_err();
-            assert!(error.starts_with(refusal), "{typed}: {error}");
+            let error = read(&raw).unwrap_err();
+            assert!(error.starts_with(expected), "{raw}: {error}");
         }
     }
 }

@@ -20,17 +20,17 @@ pub enum WatchError {
     #[error("Cannot specify service and state; leave one of them out")]
     ServiceAndState,
     /// Parameters that the watch type does not support.
-    #[error("Invalid parameters: [{}]; type {kind} takes {}", given.join(" "), takes.join(", "))]
+    #[error("Invalid parameters: [{}]; type {kind} takes {}", given.join(" "), allowed.join(", "))]
     Invalid {
         /// The unsupported parameters.
         given: Vec<String>,
         kind: String,
         /// The supported parameters.
-        takes: Vec<&'static str>,
+        allowed: Vec<&'static str>,
     },
     /// A parameter of the wrong type.
     #[error("Expecting {name} to be {expected}")]
-    Form {
+    WrongType {
         name: &'static str,
         /// Expected type, with its article.
         expected: &'static str,
@@ -43,7 +43,7 @@ pub enum WatchError {
     )]
     NoHandler,
     #[error("Only one watch handler allowed: keep args, handler or handler_type = \"http\"")]
-    SeveralHandlers,
+    MultipleHandlers,
     /// `handler_type` is `http`, but `http_handler_config` is missing.
     #[error("Handler type 'http' requires 'http_handler_config' to be set")]
     NoHttpHandler,

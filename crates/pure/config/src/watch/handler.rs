@@ -12,7 +12,7 @@ use syntax::strconv::parse_bool;
 use super::WatchError;
 
 /// Default timeout of an HTTP handler.
-const TIMEOUT: Duration = Duration::from_secs(10);
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The handler to invoke when a watch fires.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -43,15 +43,15 @@ pub struct HttpHandler {
 impl HttpHandler {
     /// Parses `http_handler_config`. As in Consul, field names are case-insensitive and unknown
     /// fields are ignored.
-    pub(super) fn read(typed: &Value) -> Result<Self, WatchError> {
-        let wrong = |cause: &str| WatchError::HttpHandler(cause.to_owned());
-        let object = as_object(typed).ok_or_else(|| wrong("expected an object"))?;
+    pub(super) fn read(raw: &Value) -> Result<Self, WatchError> {
+        let invalid = |cause: &str| WatchError::HttpHandler(cause.to_owned());
+        let object = as_object(raw).ok_or_else(|| invalid("expected an object"))?;
         let url = text(&object, "path")?;
         if url.is_empty() {
-            return Err(wrong("Requires 'path' to be set"));
+            return Err(invalid("Requires 'path' to be set"));
         }
         if !["http://", "https://"].iter().any(|scheme| url.starts_with(scheme)) {
-            return Err(wrong(
+            return Err(invalid(
                 "'path' must be an absolute URL, such as http://127.0.0.1:8080/changed",
             ));
         }
@@ -67,7 +67,7 @@ impl HttpHandler {
                 Some(other) => other
                     .as_str()
                     .and_then(parse_bool)
-                    .ok_or_else(|| wrong("'tls_skip_verify' must be true or false"))?,
+                    .ok_or_else(|| invalid("'tls_skip_verify' must be true or false"))?,
             },
         })
     }
@@ -78,28 +78,28 @@ fn find<'a>(object: &'a Map<String, Value>, name: &str) -> Option<&'a Value> {
 }
 
 fn text<'a>(object: &'a Map<String, Value>, name: &str) -> Result<&'a str, WatchError> {
-    let wrong = || WatchError::HttpHandler(format!("'{name}' must be a string"));
-    find(object, name).map_or(Ok(""), |value| value.as_str().ok_or_else(wrong))
+    let invalid = || WatchError::HttpHandler(format!("'{name}' must be a string"));
+    find(object, name).map_or(Ok(""), |value| value.as_str().ok_or_else(invalid))
 }
 
-fn timeout(typed: &str) -> Result<Duration, WatchError> {
-    if typed.is_empty() {
-        return Ok(TIMEOUT);
+fn timeout(raw: &str) -> Result<Duration, WatchError> {
+    if raw.is_empty() {
+        return Ok(DEFAULT_TIMEOUT);
     }
-    let wrong =
+    let invalid =
         |cause: String| WatchError::HttpHandler(format!("Failed to parse timeout: {cause}"));
-    let span: GoDuration = typed.parse().map_err(|error| wrong(format!("{error}")))?;
-    let span = span.to_std().filter(|span| !span.is_zero());
-    span.ok_or_else(|| wrong(format!("{typed:?} is not a positive duration")))
+    let duration: GoDuration = raw.parse().map_err(|error| invalid(format!("{error}")))?;
+    let duration = duration.to_std().filter(|duration| !duration.is_zero());
+    duration.ok_or_else(|| invalid(format!("{raw:?} is not a positive duration")))
 }
 
 fn header(object: &Map<String, Value>) -> Result<BTreeMap<String, Vec<String>>, WatchError> {
-    let wrong = || WatchError::HttpHandler("'header' values must be lists of strings".to_owned());
-    let Some(typed) = find(object, "header") else { return Ok(BTreeMap::new()) };
-    let typed = as_object(typed).ok_or_else(wrong)?;
-    let pairs = typed.iter().map(|(name, values)| {
+    let invalid = || WatchError::HttpHandler("'header' values must be lists of strings".to_owned());
+    let Some(raw) = find(object, "header") else { return Ok(BTreeMap::new()) };
+    let raw = as_object(raw).ok_or_else(invalid)?;
+    let pairs = raw.iter().map(|(name, values)| {
         let values = as_list(values).into_iter().map(|value| value.as_str().map(str::to_owned));
-        Ok((name.clone(), values.collect::<Option<Vec<_>>>().ok_or_else(wrong)?))
+        Ok((name.clone(), values.collect::<Option<Vec<_>>>().ok_or_else(invalid)?))
     });
     pairs.collect()
 }

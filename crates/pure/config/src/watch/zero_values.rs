@@ -36,7 +36,7 @@ pub(super) fn complete_check(check: &mut Value) {
 mod tests {
     use serde_json::json;
 
-    use crate::watch::{Parameters, Question};
+    use crate::watch::{Parameters, WatchQuery};
 
     #[test]
     fn handlers_get_the_zero_fields_of_the_go_client() {
@@ -48,8 +48,8 @@ mod tests {
             "TLSSkipVerify": false, "TCP": "", "TCPUseTLS": false, "UDP": "", "GRPC": "",
             "OSService": "", "GRPCUseTLS": false,
         }});
-        let given = Parameters { service: "web", ..Default::default() };
-        let value = |kind, found| Question::new(kind, &given).unwrap().value(Some(found));
+        let params = Parameters { service: "web", ..Default::default() };
+        let value = |kind, body| WatchQuery::new(kind, &params).unwrap().value(Some(body));
         assert_eq!(value("checks", json!([check])), json!([printed]));
         assert_eq!(
             value(

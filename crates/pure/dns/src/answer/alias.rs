@@ -1,46 +1,46 @@
 //! Follows CNAMEs for services and nodes whose address is a host name.
 
 use super::{Answerer, Question};
-use crate::{Data, DomainName, Record, RecordType, zone::Owner};
+use crate::{Data, DomainName, Record, RecordType, zone::NameOwner};
 
 /// Maximum length of a CNAME chain followed within the served zones.
-pub(crate) const MAX_DEPTH: u8 = 3;
+pub(crate) const MAX_CNAME_DEPTH: u8 = 3;
 /// Maximum number of records returned for a CNAME target to a client without EDNS.
-const MAX_RECORDS: usize = 5;
+const MAX_RECORDS_WITHOUT_EDNS: usize = 5;
 /// Maximum number of external names resolved through recursors for one answer.
-const MAX_NAMES: usize = 16;
+const MAX_EXTERNAL_NAMES: usize = 16;
 
 impl Answerer<'_> {
     /// Resolves a host name to its addresses, CNAMEs and node TXT records. Names in the served
     /// zones are looked up locally. External names are taken from the recursors' results or, on the
     /// first pass, collected for resolution.
     pub(super) fn follow(&self, host: &DomainName, question: &Question<'_>) -> Vec<Record> {
-        let Owner::Zone { labels, spelled, zone } = self.zone.owner(host) else {
-            return self.recursed(host);
+        let NameOwner::Zone { labels, spelled: client_zone, zone } = self.zone.owner(host) else {
+            return self.external_records(host);
         };
         let Some(depth) = question.depth.checked_sub(1) else { return Vec::new() };
         let next = Question {
             name: host,
             kind: RecordType::Any,
             labels: &labels,
-            spelled: &spelled,
+            spelled: &client_zone,
             zone,
             depth,
         };
         self.answer(&next).answers
     }
 
-    fn recursed(&self, host: &DomainName) -> Vec<Record> {
-        if !self.zone.recurses() {
+    fn external_records(&self, host: &DomainName) -> Vec<Record> {
+        if !self.zone.has_recursors() {
             return Vec::new();
         }
         let name = host.to_lower();
         if let Some(resolved) = self.resolved {
             return resolved.get(&name).cloned().unwrap_or_default();
         }
-        let mut missing = self.missing.borrow_mut();
-        if missing.len() < MAX_NAMES && !missing.contains(&name) {
-            missing.push(name);
+        let mut unresolved = self.unresolved.borrow_mut();
+        if unresolved.len() < MAX_EXTERNAL_NAMES && !unresolved.contains(&name) {
+            unresolved.push(name);
         }
         Vec::new()
     }
@@ -57,10 +57,10 @@ impl Answerer<'_> {
         records.retain(Record::is_glue);
         if !self.edns {
             let aliases = records.iter().filter(|record| record.target().is_some()).count();
-            choose_addresses(&mut records, MAX_RECORDS.saturating_sub(aliases).max(1));
+            limit_addresses(&mut records, MAX_RECORDS_WITHOUT_EDNS.saturating_sub(aliases).max(1));
         }
         for record in &mut records {
-            if matches!(self.zone.owner(&record.name), Owner::Zone { .. }) {
+            if matches!(self.zone.owner(&record.name), NameOwner::Zone { .. }) {
                 record.ttl = ttl;
             }
         }
@@ -80,12 +80,12 @@ impl Answerer<'_> {
     }
 }
 
-/// Keeps at most `most` address records, and all CNAMEs, which lead to them.
-pub(super) fn choose_addresses(records: &mut Vec<Record>, most: usize) {
+/// Keeps at most `max` address records, and all CNAMEs, which lead to them.
+pub(super) fn limit_addresses(records: &mut Vec<Record>, max: usize) {
     let mut count = 0;
     records.retain(|record| {
         let is_address = matches!(record.data, Data::Address(_));
         count += usize::from(is_address);
-        !is_address || count <= most
+        !is_address || count <= max
     });
 }

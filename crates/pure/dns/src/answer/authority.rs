@@ -1,6 +1,6 @@
 //! SOA and NS records, and negative answers.
 
-use model::{shuffle::Sequence, tenancy::DEFAULT};
+use model::{shuffle::SplitMix64, tenancy::DEFAULT};
 
 use super::{Answerer, Question, locality::Locality};
 use crate::{
@@ -9,7 +9,7 @@ use crate::{
 };
 
 /// Maximum number of name servers in an answer.
-const MAX_SERVERS: usize = 3;
+const MAX_NAME_SERVERS: usize = 3;
 
 impl Answerer<'_> {
     /// Answers an SOA or NS question with the zone's records, whichever name in the zone was
@@ -36,25 +36,28 @@ impl Answerer<'_> {
 
     pub(super) fn soa(&self, zone: &DomainName) -> Option<Record> {
         // Serial numbers wrap around (RFC 1982).
-        self.zone.soa(zone, self.moment.unix_seconds as u32)
+        self.zone.soa(zone, self.context.unix_seconds as u32)
     }
 
     /// Returns NS records for up to three random healthy servers, and their glue records.
     fn name_servers(&self, question: &Question<'_>) -> (Vec<Record>, Vec<Record>) {
         // Servers are always in the default partition, regardless of the agent's.
-        let at = Locality::local(DEFAULT);
-        let mut servers = self.catalog.healthy(&at.wanted(model::catalog::CONSUL, None, false));
-        Sequence::new(self.moment.seed).shuffle(&mut servers);
+        let locality = Locality::local(DEFAULT);
+        let mut servers =
+            self.catalog.healthy(&locality.selector(model::catalog::CONSUL, None, false));
+        SplitMix64::new(self.context.seed).shuffle(&mut servers);
         let (mut records, mut glue) = (Vec::new(), Vec::new());
         let ttl = self.node_ttl();
         let named = servers.iter().filter_map(|server| {
             let node = &server.node;
-            let plain = node.node.bytes().all(|c| c.is_ascii_alphanumeric() || c == b'-');
-            let name = self.node_name(&node.node, &at, question.spelled).filter(|_| plain)?;
+            let is_valid_label = node.node.bytes().all(|c| c.is_ascii_alphanumeric() || c == b'-');
+            let name = self
+                .node_name(&node.node, &locality, question.spelled)
+                .filter(|_| is_valid_label)?;
             Some((node, name.to_lower()))
         });
-        for (node, name) in named.take(MAX_SERVERS) {
-            glue.extend(match address::of_node(self.zone, node, RecordType::Any) {
+        for (node, name) in named.take(MAX_NAME_SERVERS) {
+            glue.extend(match address::node_host(self.zone, node, RecordType::Any) {
                 Some(Host::Ip(ip)) => vec![self.record(&name, ttl, Data::Address(ip))],
                 Some(Host::Name(host)) => {
                     let alias = self.record(&name, ttl, Data::Alias(host.clone()));

@@ -5,7 +5,7 @@ use model::{Scope, tenancy::DEFAULT};
 use super::{Answerer, Question, locality::Locality};
 
 /// Keyword labels, which are ignored when guessing the intended name.
-const WORDS: [&str; 6] = ["service", "peer", "dc", "node", "connect", "virtual"];
+const KEYWORDS: [&str; 6] = ["service", "peer", "dc", "node", "connect", "virtual"];
 
 impl Answerer<'_> {
     /// Returns a hint for a question that resulted in NXDOMAIN. If the non-keyword labels name a
@@ -18,27 +18,27 @@ impl Answerer<'_> {
             .map(|label| str::from_utf8(label).ok().map(str::to_lowercase))
             .collect();
         let mut names = labels?;
-        names.retain(|name| !WORDS.contains(&name.as_str()) && *name != self.zone.datacenter);
-        let here = || Scope::local(&self.zone.partition);
+        names.retain(|name| !KEYWORDS.contains(&name.as_str()) && *name != self.zone.datacenter);
+        let local = || Scope::local(&self.zone.partition);
         let peer = |name: &str| Scope::peer(&self.zone.partition, name);
-        let meant = match names.as_slice() {
-            [service] => vec![(service, here())],
-            [one, two] => vec![(one, peer(two)), (two, peer(one))],
+        let candidates = match names.as_slice() {
+            [service] => vec![(service, local())],
+            [first, second] => vec![(first, peer(second)), (second, peer(first))],
             _ => return None,
         };
-        meant.into_iter().find_map(|(service, scope)| {
-            let at = Locality { scope, namespace: DEFAULT.into() };
-            if !self.catalog.is_known(&at.wanted(service, None, false)) {
+        candidates.into_iter().find_map(|(service, scope)| {
+            let locality = Locality { scope, namespace: DEFAULT.into() };
+            if !self.catalog.has_instances(&locality.selector(service, None, false)) {
                 return None;
             }
-            let full = self.service_name(service, &at, question.spelled)?;
+            let full = self.service_name(service, &locality, question.spelled)?;
             // Local names may omit the datacenter.
             let short = question.spelled.prepend(&format!("{service}.service"))?;
-            let right = if at.imported() { &full } else { &short };
-            Some(if [&full, right].iter().any(|name| name.same_as(question.name)) {
+            let suggestion = if locality.is_imported() { &full } else { &short };
+            Some(if [&full, suggestion].iter().any(|name| name.eq_ignore_case(question.name)) {
                 format!("no instance of {service} is healthy")
             } else {
-                format!("did you mean {}?", right.to_string().trim_end_matches('.'))
+                format!("did you mean {}?", suggestion.to_string().trim_end_matches('.'))
             })
         })
     }

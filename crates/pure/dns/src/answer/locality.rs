@@ -8,9 +8,9 @@ use model::{Scope, Str, Tenancy, tenancy::DEFAULT};
 use super::Answerer;
 use crate::{
     DomainName,
-    lookup::Wanted,
-    name::hexadecimal,
-    place::{Cluster, Place},
+    location::{Cluster, Location},
+    lookup::InstanceSelector,
+    name::to_hex,
 };
 
 /// Catalog scope and namespace of a lookup.
@@ -26,17 +26,17 @@ impl Locality {
         Self { scope: Scope::local(partition), namespace: DEFAULT.into() }
     }
 
-    pub(super) fn imported(&self) -> bool {
+    pub(super) fn is_imported(&self) -> bool {
         !self.scope.is_local()
     }
 
-    pub(super) fn wanted<'w>(
+    pub(super) fn selector<'w>(
         &'w self,
         service: &'w str,
         tag: Option<&'w str>,
         connect: bool,
-    ) -> Wanted<'w> {
-        Wanted {
+    ) -> InstanceSelector<'w> {
+        InstanceSelector {
             scope: &self.scope,
             namespace: &self.namespace,
             service,
@@ -50,72 +50,72 @@ impl Locality {
 impl Answerer<'_> {
     /// Returns `true` if the partition and namespace in a name exist. For a peer only the partition
     /// is checked, because its namespaces are known only through imports.
-    pub(super) fn exists(&self, place: &Place) -> bool {
-        if place.partition.is_none() && place.namespace.is_none() {
+    pub(super) fn exists(&self, location: &Location) -> bool {
+        if location.partition.is_none() && location.namespace.is_none() {
             return true;
         }
-        let partition = self.partition(place);
-        self.catalog.has_namespace(match place.cluster {
+        let partition = self.partition(location);
+        self.catalog.has_namespace(match location.cluster {
             Cluster::Peer(_) => Tenancy::of_partition(&partition),
-            Cluster::Here | Cluster::Datacenter(_) => {
-                Tenancy { partition: partition.into(), namespace: namespace(place) }
+            Cluster::Local | Cluster::Datacenter(_) => {
+                Tenancy { partition: partition.into(), namespace: namespace(location) }
             }
         })
     }
 
     /// Resolves a name's locality. Returns `None` for another datacenter, which is unreachable.
-    pub(super) fn locality(&self, place: &Place) -> Option<Locality> {
-        let partition = self.partition(place);
-        let scope = match &place.cluster {
-            Cluster::Here => Scope::local(&partition),
+    pub(super) fn locality(&self, location: &Location) -> Option<Locality> {
+        let partition = self.partition(location);
+        let scope = match &location.cluster {
+            Cluster::Local => Scope::local(&partition),
             Cluster::Peer(peer) => Scope::peer(&partition, peer),
             Cluster::Datacenter(name) if name.eq_ignore_ascii_case(&self.zone.datacenter) => {
                 Scope::local(&partition)
             }
             Cluster::Datacenter(_) => return None,
         };
-        Some(Locality { scope, namespace: namespace(place) })
+        Some(Locality { scope, namespace: namespace(location) })
     }
 
     /// Returns the partition in the name, or else the agent's.
-    pub(super) fn partition(&self, place: &Place) -> String {
-        let own = || self.zone.partition.clone();
-        place.partition.as_ref().map_or_else(own, |said| said.to_lowercase())
+    pub(super) fn partition(&self, location: &Location) -> String {
+        let agent_partition = || self.zone.partition.clone();
+        location.partition.as_ref().map_or_else(agent_partition, |name| name.to_lowercase())
     }
 
     /// Returns a node's DNS name, or `None` if it would not be a valid domain name.
     pub(super) fn node_name(
         &self,
         node: &str,
-        at: &Locality,
+        locality: &Locality,
         zone: &DomainName,
     ) -> Option<DomainName> {
-        zone.prepend(&format!("{node}.node.{}", self.suffix(at, false)))
+        zone.prepend(&format!("{node}.node.{}", self.suffix(locality, false)))
     }
 
     /// Returns a service's DNS name, or `None` if it would not be a valid domain name.
     pub(super) fn service_name(
         &self,
         service: &str,
-        at: &Locality,
+        locality: &Locality,
         zone: &DomainName,
     ) -> Option<DomainName> {
-        zone.prepend(&format!("{service}.service.{}", self.suffix(at, true)))
+        zone.prepend(&format!("{service}.service.{}", self.suffix(locality, true)))
     }
 
     /// Formats the locality suffix: `dc1`, `team.ap.dc1.dc`, `dev.ns.dc1.dc`, `east.peer` and so
     /// on. An agent in a non-default partition always includes the partition, because a name
     /// without one would refer to its own.
-    fn suffix(&self, at: &Locality, namespaced: bool) -> String {
+    fn suffix(&self, locality: &Locality, namespaced: bool) -> String {
         let mut parts = String::new();
-        if namespaced && *at.namespace != *DEFAULT {
-            parts += &format!("{}.ns.", at.namespace);
+        if namespaced && *locality.namespace != *DEFAULT {
+            parts += &format!("{}.ns.", locality.namespace);
         }
-        if *at.scope.partition != *DEFAULT || self.zone.partition != DEFAULT {
-            parts += &format!("{}.ap.", at.scope.partition);
+        if *locality.scope.partition != *DEFAULT || self.zone.partition != DEFAULT {
+            parts += &format!("{}.ap.", locality.scope.partition);
         }
         let datacenter = &self.zone.datacenter;
-        match (&*at.scope.peer, parts.as_str()) {
+        match (&*locality.scope.peer, parts.as_str()) {
             ("", "") => datacenter.clone(),
             ("", parts) => format!("{parts}{datacenter}.dc"),
             (peer, parts) => format!("{parts}{peer}.peer"),
@@ -127,11 +127,11 @@ impl Answerer<'_> {
     pub(super) fn address_name(
         &self,
         ip: IpAddr,
-        at: &Locality,
+        locality: &Locality,
         zone: &DomainName,
     ) -> Option<DomainName> {
-        let hex = hexadecimal(ip);
-        if at.imported() {
+        let hex = to_hex(ip);
+        if locality.is_imported() {
             zone.prepend(&format!("{hex}.addr"))
         } else {
             zone.prepend(&format!("{hex}.addr.{}", self.zone.datacenter))
@@ -139,6 +139,6 @@ impl Answerer<'_> {
     }
 }
 
-fn namespace(place: &Place) -> Str {
-    place.namespace.as_ref().map_or_else(|| DEFAULT.into(), |said| said.to_lowercase().into())
+fn namespace(location: &Location) -> Str {
+    location.namespace.as_ref().map_or_else(|| DEFAULT.into(), |name| name.to_lowercase().into())
 }

@@ -1,9 +1,9 @@
 //! Prepared query lookups (`<name>.query…`).
 
-use super::{Answerer, Question, Wanted, locality::Locality};
+use super::{Answerer, PreparedQueryCall, Question, locality::Locality};
 use crate::{
     Draft, Rcode,
-    place::{Cluster, Place},
+    location::{Cluster, Location},
     ttl,
 };
 
@@ -13,22 +13,22 @@ impl Answerer<'_> {
         &self,
         question: &Question<'_>,
         name: &str,
-        place: &Place,
+        location: &Location,
     ) -> Option<Draft> {
-        if let Cluster::Datacenter(named) = &place.cluster
-            && !named.eq_ignore_ascii_case(&self.zone.datacenter)
+        if let Cluster::Datacenter(datacenter) = &location.cluster
+            && !datacenter.eq_ignore_ascii_case(&self.zone.datacenter)
         {
             return None;
         }
-        let partition = &self.partition(place);
-        let found = (self.execute)(&Wanted { partition, name, subnet: self.subnet })?;
-        if found.nodes.is_empty() {
+        let partition = &self.partition(location);
+        let result = (self.execute)(&PreparedQueryCall { partition, name, subnet: self.subnet })?;
+        if result.nodes.is_empty() {
             return None;
         }
-        let of_service = || ttl::of_service(&self.zone.config, &found.service);
-        let ttl = found.ttl().map_or_else(of_service, ttl::seconds);
-        let at = Locality { scope: found.scope, namespace: found.namespace };
-        let draft = self.records_of(question, &at, &found.nodes, ttl);
-        Some(Draft { for_client: draft.rcode == Rcode::NoError, ..draft })
+        let service_ttl = || ttl::service_ttl(&self.zone.config, &result.service);
+        let ttl = result.ttl().map_or_else(service_ttl, ttl::seconds);
+        let locality = Locality { scope: result.scope, namespace: result.namespace };
+        let draft = self.instance_records(question, &locality, &result.nodes, ttl);
+        Some(Draft { client_specific: draft.rcode == Rcode::NoError, ..draft })
     }
 }

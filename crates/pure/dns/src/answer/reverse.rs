@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use super::{Answerer, locality::Locality};
-use crate::{Data, DomainName, Draft, Rcode, RecordType, lookup::Known};
+use crate::{Data, DomainName, Draft, Rcode, RecordType, lookup::AddressOwner};
 
 impl Answerer<'_> {
     /// Returns a PTR to the node or service that has the address, or `None` if none in the agent's
@@ -15,11 +15,11 @@ impl Answerer<'_> {
         ip: Option<IpAddr>,
     ) -> Option<Draft> {
         let domain = self.zone.domain();
-        let at = Locality::local(&self.zone.partition);
-        let pointer = match self.catalog.owner_of(&at.scope, ip?)? {
-            Known::Node(node) => self.node_name(&node, &at, domain)?,
-            Known::Service { name, namespace } => {
-                self.service_name(&name, &Locality { namespace, ..at }, domain)?
+        let locality = Locality::local(&self.zone.partition);
+        let pointer = match self.catalog.address_owner(&locality.scope, ip?)? {
+            AddressOwner::Node(node) => self.node_name(&node, &locality, domain)?,
+            AddressOwner::Service { name, namespace } => {
+                self.service_name(&name, &Locality { namespace, ..locality }, domain)?
             }
         };
         let mut draft = Draft::new(Rcode::NoError);

@@ -2,14 +2,14 @@
 
 use std::{collections::BTreeSet, net::IpAddr, sync::Arc};
 
-use model::{CheckServiceNode, CheckStatus, shuffle::Sequence};
+use model::{CheckServiceNode, CheckStatus, shuffle::SplitMix64};
 
-use super::{Answerer, Question, alias::choose_addresses, locality::Locality};
+use super::{Answerer, Question, alias::limit_addresses, locality::Locality};
 use crate::{
     Data, DomainName, Draft, Rcode, RecordType, Service,
-    address::{self, Host, Reached},
-    lookup::Wanted,
-    place::Place,
+    address::{self, Endpoint, Host},
+    location::Location,
+    lookup::InstanceSelector,
     text, ttl,
 };
 
@@ -21,10 +21,10 @@ impl Answerer<'_> {
         name: &str,
         tag: Option<&str>,
         port: Option<&str>,
-        place: &Place,
+        location: &Location,
     ) -> Option<Draft> {
-        let at = self.locality(place)?;
-        self.instances(question, &at, &at.wanted(name, tag, false), port)
+        let locality = self.locality(location)?;
+        self.instances(question, &locality, &locality.selector(name, tag, false), port)
     }
 
     /// Returns the healthy instances that accept mesh connections for a service, or `None` if there
@@ -33,10 +33,10 @@ impl Answerer<'_> {
         &self,
         question: &Question<'_>,
         name: &str,
-        place: &Place,
+        location: &Location,
     ) -> Option<Draft> {
-        let at = self.locality(place)?;
-        self.instances(question, &at, &at.wanted(name, None, true), None)
+        let locality = self.locality(location)?;
+        self.instances(question, &locality, &locality.selector(name, None, true), None)
     }
 
     /// Returns the healthy ingress gateways that expose a service, or `None` if there are none.
@@ -44,45 +44,46 @@ impl Answerer<'_> {
         &self,
         question: &Question<'_>,
         name: &str,
-        place: &Place,
+        location: &Location,
     ) -> Option<Draft> {
-        let at = self.locality(place)?;
-        let wanted = Wanted { ingress: true, ..at.wanted(name, None, false) };
-        self.instances(question, &at, &wanted, None)
+        let locality = self.locality(location)?;
+        let selector = InstanceSelector { ingress: true, ..locality.selector(name, None, false) };
+        self.instances(question, &locality, &selector, None)
     }
 
     fn instances(
         &self,
         question: &Question<'_>,
-        at: &Locality,
-        wanted: &Wanted<'_>,
+        locality: &Locality,
+        selector: &InstanceSelector<'_>,
         port: Option<&str>,
     ) -> Option<Draft> {
-        let mut instances = self.catalog.healthy(wanted);
+        let mut instances = self.catalog.healthy(selector);
         if let Some(name) = port {
-            instances = instances.into_iter().filter_map(|row| at_port(row, name)).collect();
+            instances =
+                instances.into_iter().filter_map(|row| with_named_port(row, name)).collect();
         }
         if instances.is_empty() {
             return None;
         }
-        Sequence::new(self.moment.seed).shuffle(&mut instances);
-        let ttl = ttl::of_service(&self.zone.config, wanted.service);
-        Some(self.records_of(question, at, &instances, ttl))
+        SplitMix64::new(self.context.seed).shuffle(&mut instances);
+        let ttl = ttl::service_ttl(&self.zone.config, selector.service);
+        Some(self.instance_records(question, locality, &instances, ttl))
     }
 
     /// Builds the records for `instances`, preserving their order.
-    pub(super) fn records_of(
+    pub(super) fn instance_records(
         &self,
         question: &Question<'_>,
-        at: &Locality,
+        locality: &Locality,
         instances: &[CheckServiceNode],
         ttl: u32,
     ) -> Draft {
         let draft = match question.kind {
-            RecordType::Srv => self.service_records(question, at, instances, ttl),
-            _ => self.addresses(question, at, instances, ttl),
+            RecordType::Srv => self.service_records(question, locality, instances, ttl),
+            _ => self.addresses(question, locality, instances, ttl),
         };
-        self.complete(draft, question.zone)
+        self.add_soa_if_empty(draft, question.zone)
     }
 
     /// Builds one record per distinct address. A host name is used only if there is no IP address,
@@ -90,7 +91,7 @@ impl Answerer<'_> {
     fn addresses(
         &self,
         question: &Question<'_>,
-        at: &Locality,
+        locality: &Locality,
         instances: &[CheckServiceNode],
         ttl: u32,
     ) -> Draft {
@@ -101,9 +102,9 @@ impl Answerer<'_> {
         };
         let (mut seen, mut first_name) = (BTreeSet::new(), None);
         for instance in instances {
-            let reached = self.reached(question, at, instance);
-            match reached.map(|reached| reached.host) {
-                Some(Host::Ip(ip)) if wants(question.kind, ip) && seen.insert(ip) => {
+            let endpoint = self.endpoint(question, locality, instance);
+            match endpoint.map(|endpoint| endpoint.host) {
+                Some(Host::Ip(ip)) if matches_type(question.kind, ip) && seen.insert(ip) => {
                     draft.answers.push(self.record(question.name, ttl, Data::Address(ip)));
                 }
                 Some(Host::Name(host)) if first_name.is_none() => first_name = Some(host),
@@ -115,7 +116,7 @@ impl Answerer<'_> {
         }
         if let (true, Some(host)) = (draft.answers.is_empty(), first_name) {
             let mut records = self.follow_for_service(&host, question, ttl);
-            choose_addresses(&mut records, limit);
+            limit_addresses(&mut records, limit);
             draft.answers = self.alias(question, &host, ttl, records);
         }
         draft
@@ -126,68 +127,75 @@ impl Answerer<'_> {
     fn service_records(
         &self,
         question: &Question<'_>,
-        at: &Locality,
+        locality: &Locality,
         instances: &[CheckServiceNode],
         ttl: u32,
     ) -> Draft {
         let mut draft = Draft::new(Rcode::NoError);
-        let (mut seen, mut led_to, mut described) =
+        let (mut seen, mut resolved_targets, mut nodes_with_txt) =
             (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
         for instance in instances {
             let node = &instance.node;
-            let Some(reached) = self.reached(question, at, instance) else { continue };
-            if !seen.insert((&*node.node, &*instance.service.address, reached.port)) {
+            let Some(endpoint) = self.endpoint(question, locality, instance) else { continue };
+            if !seen.insert((&*node.node, &*instance.service.address, endpoint.port)) {
                 continue;
             }
-            let node_name = self.node_name(&node.node, at, question.spelled);
-            let Some(target) = self.target(&reached, node_name.as_ref(), at, question) else {
+            let node_name = self.node_name(&node.node, locality, question.spelled);
+            let Some(target) = self.target(&endpoint, node_name.as_ref(), locality, question)
+            else {
                 continue;
             };
-            if led_to.insert(target.clone()) {
-                draft.additionals.extend(match &reached.host {
+            if resolved_targets.insert(target.clone()) {
+                draft.additionals.extend(match &endpoint.host {
                     Host::Ip(ip) => vec![self.record(&target, ttl, Data::Address(*ip))],
                     Host::Name(host) => self.follow_for_service(host, question, ttl),
                 });
             }
-            let service = Service { weight: weight(instance), port: reached.port, target };
+            let service = Service { weight: weight(instance), port: endpoint.port, target };
             draft.answers.push(self.record(question.name, ttl, Data::Service(service)));
             let owner = node_name.filter(|_| self.zone.config.node_meta_txt);
-            if let Some(owner) = owner.filter(|name| described.insert(name.clone())) {
-                let texts = text::of_node(node).map(Data::Text);
+            if let Some(owner) = owner.filter(|name| nodes_with_txt.insert(name.clone())) {
+                let texts = text::node_txt(node).map(Data::Text);
                 draft.additionals.extend(texts.map(|text| self.record(&owner, ttl, text)));
             }
         }
         draft
     }
 
-    fn reached(
+    fn endpoint(
         &self,
         question: &Question<'_>,
-        at: &Locality,
+        locality: &Locality,
         instance: &CheckServiceNode,
-    ) -> Option<Reached> {
-        address::of_instance(self.zone, instance, at.imported(), question.kind, question.name)
+    ) -> Option<Endpoint> {
+        address::instance_endpoint(
+            self.zone,
+            instance,
+            locality.is_imported(),
+            question.kind,
+            question.name,
+        )
     }
 
     /// Returns the SRV target for an endpoint. Falls back to an `addr` name if the node's name is
     /// not a valid domain name or resolves to another address.
     fn target(
         &self,
-        reached: &Reached,
+        endpoint: &Endpoint,
         node_name: Option<&DomainName>,
-        at: &Locality,
+        locality: &Locality,
         question: &Question<'_>,
     ) -> Option<DomainName> {
-        match (&reached.host, node_name) {
+        match (&endpoint.host, node_name) {
             (Host::Name(host), _) => Some(host.clone()),
-            (Host::Ip(_), Some(name)) if reached.by_node => Some(name.clone()),
-            (Host::Ip(ip), _) => self.address_name(*ip, at, question.spelled),
+            (Host::Ip(_), Some(name)) if endpoint.via_node => Some(name.clone()),
+            (Host::Ip(ip), _) => self.address_name(*ip, locality, question.spelled),
         }
     }
 }
 
 /// Returns the instance with the named port as its port, or `None` if it has no such port.
-fn at_port(mut instance: CheckServiceNode, name: &str) -> Option<CheckServiceNode> {
+fn with_named_port(mut instance: CheckServiceNode, name: &str) -> Option<CheckServiceNode> {
     let named = instance.service.port_named(name)?.clone();
     if !named.default {
         let service = Arc::make_mut(&mut instance.service);
@@ -202,8 +210,8 @@ fn at_port(mut instance: CheckServiceNode, name: &str) -> Option<CheckServiceNod
 
 /// Returns `true` if `ip` answers a question of this type. Services have no TXT records, so TXT
 /// questions get the addresses, as in Consul.
-const fn wants(kind: RecordType, ip: IpAddr) -> bool {
-    matches!(kind, RecordType::Txt) || kind.wants(ip)
+const fn matches_type(kind: RecordType, ip: IpAddr) -> bool {
+    matches!(kind, RecordType::Txt) || kind.accepts_address(ip)
 }
 
 /// Returns the instance's SRV weight for its health status.

@@ -8,7 +8,7 @@ use hickory_proto::{
     },
 };
 
-use super::{HEADER, name::ours};
+use super::{HEADER_LEN, name::from_hickory};
 use crate::{Data, Edns, Rcode, Record, RecordType, Request, Subnet};
 
 const RESPONSE: u8 = 0x80;
@@ -19,9 +19,9 @@ const OPCODE: u8 = 0x78;
 pub enum Rejected {
     /// Drop the packet. It is too short or is itself a response, and replying could cause a loop
     /// between two servers.
-    Silently,
+    Drop,
     /// Reply with an error.
-    With {
+    Reply {
         /// Message ID chosen by the client.
         id: u16,
         /// The client's four-bit opcode.
@@ -41,20 +41,20 @@ pub enum Rejected {
 /// # Errors
 /// Returns a [`Rejected`] that specifies the reply, if any.
 pub fn decode(packet: &[u8]) -> Result<Request, Rejected> {
-    let header: &[u8; HEADER] = packet.first_chunk().ok_or(Rejected::Silently)?;
+    let header: &[u8; HEADER_LEN] = packet.first_chunk().ok_or(Rejected::Drop)?;
     let [id, id_low, flags, more_flags, counts @ ..] = *header;
     if flags & RESPONSE != 0 {
-        return Err(Rejected::Silently);
+        return Err(Rejected::Drop);
     }
     let opcode = (flags & OPCODE) >> 3;
     let id = u16::from_be_bytes([id, id_low]);
     let recursion_desired = flags & 1 != 0;
     let dnssec = more_flags & 0x30;
-    let reject = |rcode| Rejected::With { id, opcode, recursion_desired, dnssec, rcode };
+    let reject = |rcode| Rejected::Reply { id, opcode, recursion_desired, dnssec, rcode };
     if opcode != 0 {
         return Err(reject(Rcode::NotImp));
     }
-    if !plausible(counts) {
+    if !has_valid_counts(counts) {
         return Err(reject(Rcode::FormErr));
     }
     let malformed = || reject(Rcode::FormErr);
@@ -64,7 +64,7 @@ pub fn decode(packet: &[u8]) -> Result<Request, Rejected> {
         id,
         recursion_desired,
         checking_disabled: message.metadata.checking_disabled,
-        name: ours(query.name()).ok_or_else(malformed)?,
+        name: from_hickory(query.name()).ok_or_else(malformed)?,
         kind: RecordType::from_number(u16::from(query.query_type())),
         class: u16::from(query.query_class()),
         edns: message.edns.as_ref().map(|edns| Edns {
@@ -82,7 +82,7 @@ pub fn decode(packet: &[u8]) -> Result<Request, Rejected> {
 
 /// Returns `true` for exactly one question, at most one answer and one authority record, and at
 /// most two additional records (OPT and TSIG).
-const fn plausible(counts: [u8; 8]) -> bool {
+const fn has_valid_counts(counts: [u8; 8]) -> bool {
     let [q, questions, a, answers, n, authorities, x, additionals] = counts;
     q == 0
         && questions == 1
@@ -105,10 +105,10 @@ pub fn decode_records(reply: &[u8]) -> Vec<Record> {
             let data = match &record.data {
                 RData::A(address) => Data::Address(address.0.into()),
                 RData::AAAA(address) => Data::Address(address.0.into()),
-                RData::CNAME(alias) => Data::Alias(ours(&alias.0)?),
+                RData::CNAME(alias) => Data::Alias(from_hickory(&alias.0)?),
                 _ => return None,
             };
-            Some(Record { name: ours(&record.name)?, ttl: record.ttl, data })
+            Some(Record { name: from_hickory(&record.name)?, ttl: record.ttl, data })
         })
         .collect()
 }

@@ -2,26 +2,26 @@
 
 use std::net::IpAddr;
 
-use super::{HEADER, Rejected, writer::Writer};
+use super::{HEADER_LEN, Rejected, writer::Writer};
 use crate::{
     Data, DomainName, Draft, Edns, Record, RecordType, Request, Subnet, request::CLASS_IN,
 };
 
 /// Maximum length of one string in a TXT record, in bytes.
-const MAX_STRING: usize = 255;
+const MAX_TXT_STRING_LEN: usize = 255;
 /// Lower bound on the UDP payload size advertised by a client, in bytes (RFC 6891 section 6.2.3).
-const MIN_SIZE: u16 = 512;
+const MIN_UDP_SIZE: u16 = 512;
 /// Record type of OPT (RFC 6891).
 const OPT: u16 = 41;
 /// EDNS option code of Client Subnet (RFC 7871).
-const SUBNET: u16 = 8;
+const CLIENT_SUBNET: u16 = 8;
 /// EDNS option code of Extended DNS Error (RFC 8914), and its info code "Other".
 const EXTENDED_ERROR: u16 = 15;
 const OTHER_ERROR: u16 = 0;
 /// Offset of the question's name in a message, right after the header.
-const QUESTION_NAME: u16 = 12;
+const QUESTION_NAME_OFFSET: u16 = 12;
 /// Priority of every SRV record.
-const PRIORITY: u16 = 1;
+const SRV_PRIORITY: u16 = 1;
 
 /// Name compression mode (RFC 1035 section 4.1.4).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -95,13 +95,13 @@ pub fn encode_question(id: u16, name: &DomainName, kind: RecordType) -> Vec<u8> 
 }
 
 /// Encodes the header-only reply to an invalid packet, or returns `None` if it is dropped.
-pub fn encode_rejection(rejected: Rejected) -> Option<[u8; HEADER]> {
-    let Rejected::With { id, opcode, recursion_desired, dnssec, rcode } = rejected else {
+pub fn encode_rejection(rejected: Rejected) -> Option<[u8; HEADER_LEN]> {
+    let Rejected::Reply { id, opcode, recursion_desired, dnssec, rcode } = rejected else {
         return None;
     };
     let [high, low] = id.to_be_bytes();
     let [_, code] = rcode.number().to_be_bytes();
-    let mut reply = [0; HEADER];
+    let mut reply = [0; HEADER_LEN];
     reply[..4].copy_from_slice(&[
         high,
         low,
@@ -125,14 +125,14 @@ fn write_record<'n>(
 ) {
     // Fast path: most records are owned by the question's name, which is at a fixed offset.
     if compression == Compression::On && record.name == request.name && record.name.wire_len() > 1 {
-        writer.pointer(QUESTION_NAME);
+        writer.pointer(QUESTION_NAME_OFFSET);
     } else {
         writer.name(&record.name);
     }
     writer.u16(record.data.kind().number());
     writer.u16(CLASS_IN);
     writer.u32(record.ttl);
-    writer.measured(|writer| write_data(writer, &record.data));
+    writer.length_prefixed(|writer| write_data(writer, &record.data));
 }
 
 fn write_data<'n>(writer: &mut Writer<'n>, data: &'n Data) {
@@ -141,17 +141,17 @@ fn write_data<'n>(writer: &mut Writer<'n>, data: &'n Data) {
         Data::Address(IpAddr::V6(ip)) => writer.bytes(&ip.octets()),
         Data::Alias(name) | Data::NameServer(name) | Data::Pointer(name) => writer.name(name),
         Data::Service(service) => {
-            for field in [PRIORITY, service.weight, service.port] {
+            for field in [SRV_PRIORITY, service.weight, service.port] {
                 writer.u16(field);
             }
-            writer.whole_name(&service.target);
+            writer.uncompressed_name(&service.target);
         }
         Data::Text(text) => {
             // A TXT record needs at least one string.
             if text.is_empty() {
                 writer.string(&[]);
             }
-            for string in text.as_bytes().chunks(MAX_STRING) {
+            for string in text.as_bytes().chunks(MAX_TXT_STRING_LEN) {
                 writer.string(string);
             }
         }
@@ -171,18 +171,18 @@ fn write_opt(writer: &mut Writer<'_>, edns: &Edns, rcode_high: u8, draft: &Draft
     // The owner is the root name.
     writer.bytes(&[0]);
     writer.u16(OPT);
-    writer.u16(edns.udp_size.max(MIN_SIZE));
+    writer.u16(edns.udp_size.max(MIN_UDP_SIZE));
     // Version 0 and no flags.
     writer.bytes(&[rcode_high, 0, 0, 0]);
-    writer.measured(|writer| {
+    writer.length_prefixed(|writer| {
         if let Some(subnet) = edns.subnet {
-            writer.u16(SUBNET);
-            let scope = if draft.for_client { subnet.source_prefix } else { 0 };
-            writer.measured(|writer| write_subnet(writer, subnet, scope));
+            writer.u16(CLIENT_SUBNET);
+            let scope = if draft.client_specific { subnet.source_prefix } else { 0 };
+            writer.length_prefixed(|writer| write_subnet(writer, subnet, scope));
         }
         if let Some(hint) = &draft.hint {
             writer.u16(EXTENDED_ERROR);
-            writer.measured(|writer| {
+            writer.length_prefixed(|writer| {
                 writer.u16(OTHER_ERROR);
                 writer.bytes(hint.as_bytes());
             });

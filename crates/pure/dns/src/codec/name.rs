@@ -5,6 +5,6 @@ use hickory_proto::rr::Name;
 use crate::DomainName;
 
 /// Converts a name, returning `None` if it is too long.
-pub(super) fn ours(name: &Name) -> Option<DomainName> {
+pub(super) fn from_hickory(name: &Name) -> Option<DomainName> {
     DomainName::from_labels(name.iter())
 }

@@ -8,11 +8,11 @@ use crate::DomainName;
 
 /// Number of name suffixes that are searched linearly. Nearly all messages have fewer; any further
 /// ones go in a map.
-const FEW: usize = 32;
+const LINEAR_SEARCH_LIMIT: usize = 32;
 /// Maximum offset of a compression pointer (14 bits).
 const MAX_POINTER: u16 = 0x3FFF;
 /// Maximum message size, in bytes, imposed by the two-byte length prefix on TCP.
-const MAX_MESSAGE: usize = 65_535;
+const MAX_MESSAGE_LEN: usize = 65_535;
 /// The two high bits that mark a compression pointer.
 const POINTER: u16 = 0xC000;
 
@@ -20,10 +20,10 @@ const POINTER: u16 = 0xC000;
 pub(super) struct Writer<'n> {
     bytes: Vec<u8>,
     compression: Compression,
-    /// The first [`FEW`] name suffixes written, with their offsets.
-    places: Vec<(&'n [u8], u16)>,
+    /// The first [`LINEAR_SEARCH_LIMIT`] name suffixes written, with their offsets.
+    offsets: Vec<(&'n [u8], u16)>,
     /// Offsets of any further suffixes.
-    more_places: BTreeMap<&'n [u8], u16>,
+    overflow_offsets: BTreeMap<&'n [u8], u16>,
 }
 
 impl<'n> Writer<'n> {
@@ -31,14 +31,14 @@ impl<'n> Writer<'n> {
         Self {
             bytes: Vec::with_capacity(512),
             compression,
-            places: Vec::with_capacity(16),
-            more_places: BTreeMap::new(),
+            offsets: Vec::with_capacity(16),
+            overflow_offsets: BTreeMap::new(),
         }
     }
 
     /// Returns `true` if the message is within the maximum size.
     pub(super) const fn fits(&self) -> bool {
-        self.bytes.len() <= MAX_MESSAGE
+        self.bytes.len() <= MAX_MESSAGE_LEN
     }
 
     pub(super) fn into_bytes(self) -> Vec<u8> {
@@ -64,18 +64,18 @@ impl<'n> Writer<'n> {
         self.bytes(string.get(..usize::from(length)).unwrap_or_default());
     }
 
-    pub(super) fn pointer(&mut self, place: u16) {
-        self.u16(POINTER | place);
+    pub(super) fn pointer(&mut self, offset: u16) {
+        self.u16(POINTER | offset);
     }
 
     /// Runs `write` and prefixes its output with a 16-bit length.
-    pub(super) fn measured(&mut self, write: impl FnOnce(&mut Self)) {
-        let place = self.bytes.len();
+    pub(super) fn length_prefixed(&mut self, write: impl FnOnce(&mut Self)) {
+        let offset = self.bytes.len();
         self.u16(0);
         write(self);
         // On overflow the whole message is too long and is discarded anyway.
-        let written = u16::try_from(self.bytes.len() - place - 2).unwrap_or(u16::MAX);
-        if let Some(length) = self.bytes.get_mut(place..place + 2) {
+        let written = u16::try_from(self.bytes.len() - offset - 2).unwrap_or(u16::MAX);
+        if let Some(length) = self.bytes.get_mut(offset..offset + 2) {
             length.copy_from_slice(&written.to_be_bytes());
         }
     }
@@ -87,39 +87,43 @@ impl<'n> Writer<'n> {
 
     /// Writes a name uncompressed, as SRV targets require (RFC 2782). Later names may still point
     /// to it.
-    pub(super) fn whole_name(&mut self, name: &'n DomainName) {
+    pub(super) fn uncompressed_name(&mut self, name: &'n DomainName) {
         self.write(name, false);
     }
 
-    fn write(&mut self, name: &'n DomainName, may_point: bool) {
-        let (start, whole) = (self.bytes.len(), name.wire());
-        for end in name.ends() {
-            match self.place_of(end) {
-                Some(place) if may_point => {
-                    let head = whole.strip_suffix(end).unwrap_or_default();
+    fn write(&mut self, name: &'n DomainName, may_compress: bool) {
+        let (start, wire) = (self.bytes.len(), name.wire());
+        for suffix in name.suffixes() {
+            match self.find_suffix(suffix) {
+                Some(offset) if may_compress => {
+                    let head = wire.strip_suffix(suffix).unwrap_or_default();
                     self.bytes(head);
-                    return self.pointer(place);
+                    return self.pointer(offset);
                 }
                 // Its shorter suffixes are already recorded.
                 Some(_) => break,
-                None => self.remember(end, start + whole.len()),
+                None => self.record_suffix(suffix, start + wire.len()),
             }
         }
-        self.bytes(whole);
+        self.bytes(wire);
         self.bytes(&[0]);
     }
 
-    fn place_of(&self, end: &[u8]) -> Option<u16> {
-        let early = self.places.iter().find(|(known, _)| *known == end).map(|(_, place)| *place);
-        early.or_else(|| self.more_places.get(end).copied())
+    fn find_suffix(&self, suffix: &[u8]) -> Option<u16> {
+        let early =
+            self.offsets.iter().find(|(known, _)| *known == suffix).map(|(_, offset)| *offset);
+        early.or_else(|| self.overflow_offsets.get(suffix).copied())
     }
 
-    /// Records the position of the suffix `end`, which ends at offset `behind`.
-    fn remember(&mut self, end: &'n [u8], behind: usize) {
-        let place = u16::try_from(behind - end.len()).ok().filter(|place| *place <= MAX_POINTER);
-        match place {
-            Some(place) if self.places.len() < FEW => self.places.push((end, place)),
-            Some(place) => drop(self.more_places.insert(end, place)),
+    /// Records the position of the suffix `suffix`, which ends at offset `end_offset`.
+    fn record_suffix(&mut self, suffix: &'n [u8], end_offset: usize) {
+        let offset =
+            u16::try_from(end_offset - suffix.len()).ok().filter(|offset| *offset <= MAX_POINTER);
+        match offset {
+            Some(offset) if self.offsets.len() < LINEAR_SEARCH_LIMIT => {
+                self.offsets.push((suffix, offset))
+            }
+            Some(offset) => drop(self.overflow_offsets.insert(suffix, offset)),
             None => {}
         }
     }

@@ -3,162 +3,172 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::place::Cluster;
+use crate::location::Cluster;
 
-fn asked(name: &str, srv: bool) -> Option<Asked> {
+fn parse_name(name: &str, srv: bool) -> Option<ParsedName> {
     parse(&name.split('.').collect::<Vec<_>>(), srv)
 }
 
-fn service(name: &str, tag: Option<&str>, place: Place) -> Option<Asked> {
-    Some(Asked::Service { name: name.into(), tag: tag.map(Into::into), port: None, place })
+fn service(name: &str, tag: Option<&str>, location: Location) -> Option<ParsedName> {
+    Some(ParsedName::Service { name: name.into(), tag: tag.map(Into::into), port: None, location })
 }
 
-fn node(name: &str, place: Place) -> Option<Asked> {
-    Some(Asked::Node { name: name.into(), place })
+fn node(name: &str, location: Location) -> Option<ParsedName> {
+    Some(ParsedName::Node { name: name.into(), location })
 }
 
-fn here() -> Place {
-    Place::default()
+fn local() -> Location {
+    Location::default()
 }
 
-fn at(cluster: Cluster) -> Place {
-    Place { cluster, ..here() }
+fn in_cluster(cluster: Cluster) -> Location {
+    Location { cluster, ..local() }
 }
 
-fn dc(name: &str) -> Place {
-    at(Cluster::Datacenter(name.into()))
+fn dc(name: &str) -> Location {
+    in_cluster(Cluster::Datacenter(name.into()))
 }
 
-fn peer(name: &str) -> Place {
-    at(Cluster::Peer(name.into()))
+fn peer(name: &str) -> Location {
+    in_cluster(Cluster::Peer(name.into()))
 }
 
 /// Adds namespace `dev` and partition `team`.
-fn dev_team(place: Place) -> Place {
-    Place { partition: Some("team".into()), namespace: Some("dev".into()), ..place }
+fn dev_team(location: Location) -> Location {
+    Location { partition: Some("team".into()), namespace: Some("dev".into()), ..location }
 }
 
-fn team(place: Place) -> Place {
-    Place { partition: Some("team".into()), ..place }
+fn team(location: Location) -> Location {
+    Location { partition: Some("team".into()), ..location }
 }
 
 #[test]
 fn parses_service_with_tag_and_location() {
-    assert_eq!(asked("web.service", false), service("web", None, here()));
-    assert_eq!(asked("web.service.dc2", false), service("web", None, dc("dc2")));
-    assert_eq!(asked("web.service.dc2.dc", false), service("web", None, dc("dc2")));
-    assert_eq!(asked("web.service.east.peer", false), service("web", None, peer("east")));
-    assert_eq!(asked("v1.web.service", false), service("web", Some("v1"), here()));
-    assert_eq!(asked("v1.2.web.service", true), service("web", Some("v1.2"), here()));
-    assert_eq!(asked("V1.Web.SERVICE.East.PEER", false), service("Web", Some("V1"), peer("East")));
+    assert_eq!(parse_name("web.service", false), service("web", None, local()));
+    assert_eq!(parse_name("web.service.dc2", false), service("web", None, dc("dc2")));
+    assert_eq!(parse_name("web.service.dc2.dc", false), service("web", None, dc("dc2")));
+    assert_eq!(parse_name("web.service.east.peer", false), service("web", None, peer("east")));
+    assert_eq!(parse_name("v1.web.service", false), service("web", Some("v1"), local()));
+    assert_eq!(parse_name("v1.2.web.service", true), service("web", Some("v1.2"), local()));
+    assert_eq!(
+        parse_name("V1.Web.SERVICE.East.PEER", false),
+        service("Web", Some("V1"), peer("East"))
+    );
 }
 
 #[test]
 fn parses_rfc_2782_names() {
-    assert_eq!(asked("_web._tcp.service", true), service("web", None, here()));
-    assert_eq!(asked("_web._TCP.service", false), service("web", None, here()));
-    assert_eq!(asked("_web._v1.service.dc2", true), service("web", Some("v1"), dc("dc2")));
-    assert_eq!(asked("_web._tcp", true), service("web", None, here()));
-    assert_eq!(asked("_web._v1.east.peer", true), service("web", Some("v1"), peer("east")));
-    assert_eq!(asked("_web._tcp.dc2", true), service("web", None, dc("dc2")));
+    assert_eq!(parse_name("_web._tcp.service", true), service("web", None, local()));
+    assert_eq!(parse_name("_web._TCP.service", false), service("web", None, local()));
+    assert_eq!(parse_name("_web._v1.service.dc2", true), service("web", Some("v1"), dc("dc2")));
+    assert_eq!(parse_name("_web._tcp", true), service("web", None, local()));
+    assert_eq!(parse_name("_web._v1.east.peer", true), service("web", Some("v1"), peer("east")));
+    assert_eq!(parse_name("_web._tcp.dc2", true), service("web", None, dc("dc2")));
     // The `service` keyword is optional only for SRV questions.
-    assert_eq!(asked("_web._tcp", false), None);
+    assert_eq!(parse_name("_web._tcp", false), None);
     // Unless both labels start with an underscore, they are a tag and a service.
-    assert_eq!(asked("_a.web.service", true), service("web", Some("_a"), here()));
+    assert_eq!(parse_name("_a.web.service", true), service("web", Some("_a"), local()));
 }
 
 #[test]
 fn connect_and_ingress_ignore_peers() {
-    let connect = |place| Some(Asked::Connect { name: "web".into(), place });
-    assert_eq!(asked("web.connect", false), connect(here()));
-    assert_eq!(asked("web.connect.dc2", false), connect(dc("dc2")));
-    assert_eq!(asked("web.connect.east.peer", false), connect(here()));
-    let ingress = Some(Asked::Ingress { name: "web".into(), place: here() });
-    assert_eq!(asked("web.ingress.east.peer", false), ingress);
+    let connect = |location| Some(ParsedName::Connect { name: "web".into(), location });
+    assert_eq!(parse_name("web.connect", false), connect(local()));
+    assert_eq!(parse_name("web.connect.dc2", false), connect(dc("dc2")));
+    assert_eq!(parse_name("web.connect.east.peer", false), connect(local()));
+    let ingress = Some(ParsedName::Ingress { name: "web".into(), location: local() });
+    assert_eq!(parse_name("web.ingress.east.peer", false), ingress);
 }
 
 #[test]
 fn bare_label_after_virtual_is_a_peer() {
-    let virtual_of = |place| Some(Asked::Virtual { name: "web".into(), place });
-    assert_eq!(asked("web.virtual", false), virtual_of(here()));
-    assert_eq!(asked("web.virtual.east", false), virtual_of(peer("east")));
-    assert_eq!(asked("web.virtual.east.peer", false), virtual_of(peer("east")));
-    assert_eq!(asked("web.virtual.dc2.dc", false), virtual_of(here()));
-    assert_eq!(asked("web.virtual.dev.ns.team.ap.dc2.dc", false), virtual_of(dev_team(here())));
-    let far = dev_team(peer("east"));
-    assert_eq!(asked("web.virtual.east.peer.dev.ns.team.ap", false), virtual_of(far));
+    let virtual_lookup = |location| Some(ParsedName::Virtual { name: "web".into(), location });
+    assert_eq!(parse_name("web.virtual", false), virtual_lookup(local()));
+    assert_eq!(parse_name("web.virtual.east", false), virtual_lookup(peer("east")));
+    assert_eq!(parse_name("web.virtual.east.peer", false), virtual_lookup(peer("east")));
+    assert_eq!(parse_name("web.virtual.dc2.dc", false), virtual_lookup(local()));
+    assert_eq!(
+        parse_name("web.virtual.dev.ns.team.ap.dc2.dc", false),
+        virtual_lookup(dev_team(local()))
+    );
+    let imported = dev_team(peer("east"));
+    assert_eq!(parse_name("web.virtual.east.peer.dev.ns.team.ap", false), virtual_lookup(imported));
 }
 
 #[test]
 fn parses_partitions_and_namespaces() {
-    let dev = |tag, place| service("web", tag, dev_team(place));
-    assert_eq!(asked("web.service.dev.ns.team.ap", false), dev(None, here()));
-    assert_eq!(asked("v1.web.service.team.ap.dev.ns", false), dev(Some("v1"), here()));
-    assert_eq!(asked("web.service.dev.ns.team.ap.dc1.dc", false), dev(None, dc("dc1")));
-    assert_eq!(asked("web.service.dev.NS.east.PEER.team.AP", false), dev(None, peer("east")));
-    assert_eq!(asked("_web._tcp.service.dev.ns.team.ap", true), dev(None, here()));
-    assert_eq!(asked("_web._v1.dev.ns.team.ap.dc1.dc", true), dev(Some("v1"), dc("dc1")));
-    let connect = |place| Some(Asked::Connect { name: "web".into(), place });
-    assert_eq!(asked("web.connect.dev.ns.team.ap.east.peer", false), connect(dev_team(here())));
-    let ingress = Some(Asked::Ingress { name: "web".into(), place: dev_team(dc("dc1")) });
-    assert_eq!(asked("web.ingress.dc1.dc.dev.ns.team.ap", false), ingress);
-    assert_eq!(asked("n1.rack.node.team.ap.dc1.dc", false), node("n1.rack", team(dc("dc1"))));
-    assert_eq!(asked("n1.node.team.ap.east.peer", false), node("n1", team(peer("east"))));
+    let dev = |tag, location| service("web", tag, dev_team(location));
+    assert_eq!(parse_name("web.service.dev.ns.team.ap", false), dev(None, local()));
+    assert_eq!(parse_name("v1.web.service.team.ap.dev.ns", false), dev(Some("v1"), local()));
+    assert_eq!(parse_name("web.service.dev.ns.team.ap.dc1.dc", false), dev(None, dc("dc1")));
+    assert_eq!(parse_name("web.service.dev.NS.east.PEER.team.AP", false), dev(None, peer("east")));
+    assert_eq!(parse_name("_web._tcp.service.dev.ns.team.ap", true), dev(None, local()));
+    assert_eq!(parse_name("_web._v1.dev.ns.team.ap.dc1.dc", true), dev(Some("v1"), dc("dc1")));
+    let connect = |location| Some(ParsedName::Connect { name: "web".into(), location });
+    assert_eq!(
+        parse_name("web.connect.dev.ns.team.ap.east.peer", false),
+        connect(dev_team(local()))
+    );
+    let ingress = Some(ParsedName::Ingress { name: "web".into(), location: dev_team(dc("dc1")) });
+    assert_eq!(parse_name("web.ingress.dc1.dc.dev.ns.team.ap", false), ingress);
+    assert_eq!(parse_name("n1.rack.node.team.ap.dc1.dc", false), node("n1.rack", team(dc("dc1"))));
+    assert_eq!(parse_name("n1.node.team.ap.east.peer", false), node("n1", team(peer("east"))));
 }
 
 #[test]
 fn nodes_are_in_the_default_namespace() {
-    let default = Place { namespace: Some("Default".into()), ..here() };
-    assert_eq!(asked("n1.node.Default.ns", false), node("n1", default));
-    assert_eq!(asked("n1.node.dev.ns.team.ap", false), None);
+    let default = Location { namespace: Some("Default".into()), ..local() };
+    assert_eq!(parse_name("n1.node.Default.ns", false), node("n1", default));
+    assert_eq!(parse_name("n1.node.dev.ns.team.ap", false), None);
 }
 
 #[test]
 fn locations_may_be_named_like_keywords() {
-    let partition = |name: &str, place| Place { partition: Some(name.into()), ..place };
-    assert_eq!(asked("n1.node.node.ap", false), node("n1", partition("node", here())));
+    let partition = |name: &str, location| Location { partition: Some(name.into()), ..location };
+    assert_eq!(parse_name("n1.node.node.ap", false), node("n1", partition("node", local())));
     let node_ap = partition("node", dc("dc1"));
-    assert_eq!(asked("n1.node.node.ap.dc1.dc", false), node("n1", node_ap));
-    assert_eq!(asked("n1.node.node.peer", false), node("n1", peer("node")));
-    let namespace = Place { namespace: Some("connect".into()), ..here() };
-    assert_eq!(asked("web.service.connect.ns", false), service("web", None, namespace));
-    let query = partition("query", here());
-    assert_eq!(asked("_web._tcp.query.ap", true), service("web", None, query));
+    assert_eq!(parse_name("n1.node.node.ap.dc1.dc", false), node("n1", node_ap));
+    assert_eq!(parse_name("n1.node.node.peer", false), node("n1", peer("node")));
+    let namespace = Location { namespace: Some("connect".into()), ..local() };
+    assert_eq!(parse_name("web.service.connect.ns", false), service("web", None, namespace));
+    let query = partition("query", local());
+    assert_eq!(parse_name("_web._tcp.query.ap", true), service("web", None, query));
     // A datacenter may be named like a suffix keyword if no other parse is possible.
-    assert_eq!(asked("web.service.peer", false), service("web", None, dc("peer")));
-    assert_eq!(asked("_web._tcp.dc", true), service("web", None, dc("dc")));
-    assert_eq!(asked("_web._tcp.service.dc", true), service("web", None, dc("dc")));
+    assert_eq!(parse_name("web.service.peer", false), service("web", None, dc("peer")));
+    assert_eq!(parse_name("_web._tcp.dc", true), service("web", None, dc("dc")));
+    assert_eq!(parse_name("_web._tcp.service.dc", true), service("web", None, dc("dc")));
     assert_eq!(
-        asked("web.service.node.web.service.dc2", false),
+        parse_name("web.service.node.web.service.dc2", false),
         service("web", Some("web.service.node"), dc("dc2"))
     );
 }
 
 #[test]
 fn nodes_and_prepared_queries_may_have_dots() {
-    assert_eq!(asked("n1.node", false), node("n1", here()));
-    assert_eq!(asked("n1.rack.node.dc1", false), node("n1.rack", dc("dc1")));
-    assert_eq!(asked("n1.node.east.peer", false), node("n1", peer("east")));
-    let query = |place: Place| Some(Asked::PreparedQuery { name: "geo.db".into(), place });
-    assert_eq!(asked("geo.db.query", false), query(here()));
-    assert_eq!(asked("_geo.db._tcp.query.dc1", true), query(dc("dc1")));
+    assert_eq!(parse_name("n1.node", false), node("n1", local()));
+    assert_eq!(parse_name("n1.rack.node.dc1", false), node("n1.rack", dc("dc1")));
+    assert_eq!(parse_name("n1.node.east.peer", false), node("n1", peer("east")));
+    let query =
+        |location: Location| Some(ParsedName::PreparedQuery { name: "geo.db".into(), location });
+    assert_eq!(parse_name("geo.db.query", false), query(local()));
+    assert_eq!(parse_name("_geo.db._tcp.query.dc1", true), query(dc("dc1")));
     for bad in ["geo.query.east.peer", "geo.query.dev.ns"] {
-        assert_eq!(asked(bad, false), None, "{bad}");
+        assert_eq!(parse_name(bad, false), None, "{bad}");
     }
 }
 
 #[test]
 fn parses_hex_addresses() {
-    let address = |text: &str| Some(Asked::Address(text.parse().unwrap()));
-    assert_eq!(asked("7f000001.addr", false), address("127.0.0.1"));
-    assert_eq!(asked("0A00002a.addr.dc1", false), address("10.0.0.42"));
-    assert_eq!(asked("20010db8000000000000000000000001.addr", false), address("2001:db8::1"));
+    let address = |text: &str| Some(ParsedName::Address(text.parse().unwrap()));
+    assert_eq!(parse_name("7f000001.addr", false), address("127.0.0.1"));
+    assert_eq!(parse_name("0A00002a.addr.dc1", false), address("10.0.0.42"));
+    assert_eq!(parse_name("20010db8000000000000000000000001.addr", false), address("2001:db8::1"));
     for bad in ["7f00001.addr", "7f0000011.addr", "+f000001.addr", "a.7f000001.addr", "addr"] {
-        assert_eq!(asked(bad, false), None, "{bad}");
+        assert_eq!(parse_name(bad, false), None, "{bad}");
     }
     for ip in ["10.0.0.42", "2001:db8::1"] {
-        let hex = hexadecimal(ip.parse().unwrap());
-        assert_eq!(asked(&format!("{hex}.addr"), false), address(ip));
+        let hex = to_hex(ip.parse().unwrap());
+        assert_eq!(parse_name(&format!("{hex}.addr"), false), address(ip));
     }
 }
 
@@ -179,7 +189,7 @@ fn rejects_invalid_names() {
         "web.service.a.b.c",
         "n1.node.x.y",
     ] {
-        assert_eq!(asked(bad, false), None, "{bad}");
+        assert_eq!(parse_name(bad, false), None, "{bad}");
     }
 }
 

@@ -4,8 +4,8 @@
 use dns::{RecordType, Transport};
 
 use crate::{
+    fixture::{Fixture, Instance},
     reply::{Edns, Reply},
-    world::{Instance, World},
 };
 
 const TRANSCRIPT: &str = include_str!("../data/dig-of-imported-services.txt");
@@ -37,7 +37,7 @@ fn section(text: &str, title: &str) -> Vec<String> {
     lines.map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect()
 }
 
-fn read(text: &'static str) -> Dig<'static> {
+fn parse_dig(text: &'static str) -> Dig<'static> {
     let (question, rest) = text.split_once('\n').unwrap();
     let (name, kind) = question.split_once(' ').unwrap();
     let kind = match kind {
@@ -61,16 +61,16 @@ fn read(text: &'static str) -> Dig<'static> {
 
 /// Builds the recording's importing cluster: its server, a local service, and the export of
 /// `cluster-01`.
-fn beta() -> World {
-    let mut world = World::new();
-    world.datacenter = "dc2";
+fn importing_cluster() -> Fixture {
+    let mut fixture = Fixture::new();
+    fixture.datacenter = "dc2";
     let versioned = |instance: Instance| {
         instance.meta("consul-network-segment", "").meta("consul-version", "1.22.0")
     };
-    let own =
+    let local =
         |service, address| versioned(Instance::new("beta-node", "127.0.0.1", service, address));
-    world.register(&own("consul", "").id("consul").port(28300));
-    world.register(&own("frontend-service", "127.0.0.1"));
+    fixture.register(&local("consul", "").id("consul").port(28300));
+    fixture.register(&local("frontend-service", "127.0.0.1"));
     let backend =
         versioned(Instance::new("alpha-node", "127.0.0.1", "backend-service", "127.0.0.1"))
             .port(9001)
@@ -81,8 +81,8 @@ fn beta() -> World {
             .node_tagged("lan_ipv4", "127.0.0.1")
             .node_tagged("wan", "127.0.0.1")
             .node_tagged("wan_ipv4", "127.0.0.1");
-    world.import("cluster-01", "backend-service", &[backend]);
-    world
+    fixture.import("cluster-01", "backend-service", &[backend]);
+    fixture
 }
 
 /// Sorts lines, because Consul returns TXT records in arbitrary order.
@@ -93,11 +93,11 @@ fn sorted(mut lines: Vec<String>) -> Vec<String> {
 
 #[test]
 fn matches_recorded_consul_responses() {
-    let world = beta();
-    let digs: Vec<Dig<'_>> = TRANSCRIPT.split(">>> beta $ dig ").skip(1).map(read).collect();
+    let fixture = importing_cluster();
+    let digs: Vec<Dig<'_>> = TRANSCRIPT.split(">>> beta $ dig ").skip(1).map(parse_dig).collect();
     assert_eq!(digs.len(), 10);
     for dig in digs {
-        let reply: Reply = world.ask_with(dig.name, dig.kind, Edns::Size(1232), dig.transport);
+        let reply: Reply = fixture.query_with(dig.name, dig.kind, Edns::Size(1232), dig.transport);
         let name = dig.name;
         assert_eq!(reply.status(), dig.status, "{name}");
         assert_eq!(reply.flags(), dig.flags, "{name}");

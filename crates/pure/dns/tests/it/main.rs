@@ -2,6 +2,7 @@
 
 mod addresses;
 mod authority;
+mod fixture;
 mod forms;
 mod golden;
 mod messages;
@@ -14,4 +15,3 @@ mod reply;
 mod services;
 mod size;
 mod tenancy;
-mod world;

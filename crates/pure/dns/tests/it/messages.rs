@@ -38,13 +38,13 @@ fn data() -> impl Strategy<Value = Data> {
     ]
 }
 
-fn records(most: usize) -> impl Strategy<Value = Vec<Record>> {
+fn records(max: usize) -> impl Strategy<Value = Vec<Record>> {
     let record = (name(), any::<u32>(), data());
-    vec(record.prop_map(|(name, ttl, data)| Record { name, ttl, data }), 0..most)
+    vec(record.prop_map(|(name, ttl, data)| Record { name, ttl, data }), 0..max)
 }
 
-fn draft(most: usize) -> impl Strategy<Value = Draft> {
-    let sections = (records(most), records(4), records(most));
+fn draft(max: usize) -> impl Strategy<Value = Draft> {
+    let sections = (records(max), records(4), records(max));
     (any::<bool>(), sections).prop_map(|(authoritative, (answers, authorities, additionals))| {
         Draft {
             rcode: Rcode::NoError,
@@ -52,7 +52,7 @@ fn draft(most: usize) -> impl Strategy<Value = Draft> {
             answers,
             authorities,
             additionals,
-            for_client: false,
+            client_specific: false,
             hint: None,
         }
     })
@@ -81,7 +81,7 @@ fn request() -> impl Strategy<Value = Request> {
 }
 
 /// Converts a record to its `hickory_proto` equivalent.
-fn theirs(record: &Record) -> rr::Record {
+fn to_hickory(record: &Record) -> rr::Record {
     let name = |name: &DomainName| rr::Name::from_labels(name.labels()).unwrap();
     let data = match &record.data {
         Data::Address(IpAddr::V4(ip)) => rr::RData::A((*ip).into()),
@@ -113,8 +113,8 @@ fn theirs(record: &Record) -> rr::Record {
     rr::Record::from_rdata(name(&record.name), record.ttl, data)
 }
 
-fn all_theirs(records: &[Record]) -> Vec<rr::Record> {
-    records.iter().map(theirs).collect()
+fn all_to_hickory(records: &[Record]) -> Vec<rr::Record> {
+    records.iter().map(to_hickory).collect()
 }
 
 proptest! {
@@ -122,18 +122,18 @@ proptest! {
 
     #[test]
     fn hickory_decodes_encoded_messages(request in request(), draft in draft(60)) {
-        let written = |how| encode(&request, HEADER, &draft, how);
-        let (Some(small), Some(plain)) = (written(Compression::On), written(Compression::Off))
+        let encode_with = |compression| encode(&request, HEADER, &draft, compression);
+        let (Some(compressed), Some(uncompressed)) = (encode_with(Compression::On), encode_with(Compression::Off))
         else {
             return Ok(());
         };
-        prop_assert!(small.len() <= plain.len());
-        for bytes in [small, plain] {
+        prop_assert!(compressed.len() <= uncompressed.len());
+        for bytes in [compressed, uncompressed] {
             let message = Message::from_vec(&bytes).unwrap();
             prop_assert_eq!(message.metadata.id, request.id);
-            prop_assert_eq!(&message.answers, &all_theirs(&draft.answers));
-            prop_assert_eq!(&message.authorities, &all_theirs(&draft.authorities));
-            prop_assert_eq!(&message.additionals, &all_theirs(&draft.additionals));
+            prop_assert_eq!(&message.answers, &all_to_hickory(&draft.answers));
+            prop_assert_eq!(&message.authorities, &all_to_hickory(&draft.authorities));
+            prop_assert_eq!(&message.additionals, &all_to_hickory(&draft.additionals));
             let size = message.edns.as_ref().map(|edns| edns.max_payload());
             prop_assert_eq!(size, request.edns.map(|edns| edns.udp_size.max(512)));
             let subnet = request.edns.and_then(|edns| edns.subnet);

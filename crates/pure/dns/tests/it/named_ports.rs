@@ -3,7 +3,7 @@
 use dns::RecordType::{A, Srv};
 use model::catalog::ServicePort;
 
-use crate::world::{Instance, World};
+use crate::fixture::{Fixture, Instance};
 
 /// Builds an instance of `shop` whose first port is the default.
 fn shop(node: &str, address: &str, ports: &[(&str, u16)]) -> Instance {
@@ -19,12 +19,12 @@ fn shop(node: &str, address: &str, ports: &[(&str, u16)]) -> Instance {
 
 #[test]
 fn port_name_selects_instances_and_srv_port() {
-    let mut world = World::new();
-    world.register(&shop("n1", "10.0.0.1", &[("http", 80), ("metrics", 9102), ("query", 7)]));
-    world.register(&shop("n2", "10.0.0.2", &[("http", 81)]));
+    let mut fixture = Fixture::new();
+    fixture.register(&shop("n1", "10.0.0.1", &[("http", 80), ("metrics", 9102), ("query", 7)]));
+    fixture.register(&shop("n2", "10.0.0.2", &[("http", 81)]));
     let default = ["1 1 80 n1.node.dc1.consul.", "1 1 81 n2.node.dc1.consul."];
-    assert_eq!(world.ask("shop.service.consul", Srv).values(), default);
-    assert_eq!(world.ask("shop.service.http.port.consul", Srv).values(), default);
+    assert_eq!(fixture.query("shop.service.consul", Srv).values(), default);
+    assert_eq!(fixture.query("shop.service.http.port.consul", Srv).values(), default);
     for name in [
         "shop.service.metrics.port.consul",
         "v1.shop.service.Metrics.PORT.consul",
@@ -33,29 +33,29 @@ fn port_name_selects_instances_and_srv_port() {
         "shop.service.metrics.port.default.ns.dc1.dc.consul",
         "shop.service.dc1.dc.metrics.port.consul",
     ] {
-        assert_eq!(world.ask(name, Srv).values(), ["1 1 9102 n1.node.dc1.consul."], "{name}");
+        assert_eq!(fixture.query(name, Srv).values(), ["1 1 9102 n1.node.dc1.consul."], "{name}");
     }
-    assert_eq!(world.ask("shop.service.metrics.port.consul", A).values(), ["10.0.0.1"]);
-    let like_a_kind = world.ask("shop.service.query.port.consul", Srv);
-    assert_eq!(like_a_kind.values(), ["1 1 7 n1.node.dc1.consul."]);
+    assert_eq!(fixture.query("shop.service.metrics.port.consul", A).values(), ["10.0.0.1"]);
+    let keyword_port = fixture.query("shop.service.query.port.consul", Srv);
+    assert_eq!(keyword_port.values(), ["1 1 7 n1.node.dc1.consul."]);
     for name in [
         "shop.service.grpc.port.consul",
         "shop.service.http.port.http.port.consul",
         "n1.node.http.port.consul",
     ] {
-        assert_eq!(world.ask(name, A).status(), "NXDOMAIN", "{name}");
+        assert_eq!(fixture.query(name, A).status(), "NXDOMAIN", "{name}");
     }
 }
 
 #[test]
 fn wan_address_translates_only_default_port() {
-    let mut world = World::new();
-    world.translate_wan = true;
+    let mut fixture = Fixture::new();
+    fixture.translate_wan = true;
     let instance = shop("n1", "10.0.0.1", &[("http", 80), ("metrics", 9102)]);
-    world.import("east", "shop", &[instance.tagged("wan", "192.0.2.1", 8443)]);
+    fixture.import("east", "shop", &[instance.tagged("wan", "192.0.2.1", 8443)]);
     for (name, port) in [("http", 8443), ("metrics", 9102)] {
         let records =
-            world.ask(&format!("shop.service.{name}.port.east.peer.consul"), Srv).values();
+            fixture.query(&format!("shop.service.{name}.port.east.peer.consul"), Srv).values();
         assert!(records[0].starts_with(&format!("1 1 {port} ")), "{records:?}");
     }
 }

@@ -2,17 +2,17 @@
 
 use dns::RecordType::A;
 
-use crate::world::{Instance, World};
+use crate::fixture::{Fixture, Instance};
 
 #[test]
 fn resolves_node_by_id_or_id_prefix() {
     let id = "ab12cd34-2222-3333-4444-555555555555";
     let mut instance = Instance::new("n1", "10.0.0.1", "web", "");
     instance.node.id = id.into();
-    let mut world = World::new();
-    world.register(&instance);
+    let mut fixture = Fixture::new();
+    fixture.register(&instance);
     for label in [id, "AB12cd"] {
-        assert_eq!(world.ask(&format!("{label}.node.consul"), A).values(), ["10.0.0.1"]);
+        assert_eq!(fixture.query(&format!("{label}.node.consul"), A).values(), ["10.0.0.1"]);
     }
-    assert_eq!(world.ask("ab13.node.consul", A).status(), "NXDOMAIN");
+    assert_eq!(fixture.query("ab13.node.consul", A).status(), "NXDOMAIN");
 }

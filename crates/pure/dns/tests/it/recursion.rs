@@ -3,110 +3,124 @@
 use std::time::Duration;
 
 use dns::{
-    Data, DomainName, Record,
+    Data, DomainName, PendingAnswer, Record,
     RecordType::{A, Aaaa, Other, Ptr, Srv},
-    Resolved, Step, Transport, Unfinished,
-    recurse::{self, Outgoing, Verdict},
+    Resolved, Step, Transport,
+    recurse::{self, RecursorQuery, ReplyKind},
 };
 
 use crate::{
+    fixture::{Fixture, Instance},
     reply::{Edns, Reply, question},
-    world::{Instance, World},
 };
 
 fn name(text: &str) -> DomainName {
     DomainName::parse(text).unwrap()
 }
 
-fn unfinished(world: &World, asked: &str, kind: dns::RecordType, edns: Edns) -> Box<Unfinished> {
-    match world.step(&question(asked, kind, edns), Transport::Udp) {
-        Step::Resolve(unfinished) => unfinished,
+fn expect_pending(
+    fixture: &Fixture,
+    query: &str,
+    kind: dns::RecordType,
+    edns: Edns,
+) -> Box<PendingAnswer> {
+    match fixture.step(&question(query, kind, edns), Transport::Udp) {
+        Step::Resolve(pending) => pending,
         other => panic!("{other:?}"),
     }
 }
 
 #[test]
 fn external_names_are_refused_or_forwarded() {
-    let mut world = World::new();
+    let mut fixture = Fixture::new();
     let packet = question("example.com", A, Edns::None);
-    let refused = world.ask_with("example.com", A, Edns::None, Transport::Udp);
+    let refused = fixture.query_with("example.com", A, Edns::None, Transport::Udp);
     assert_eq!((refused.status().as_str(), refused.flags().as_str()), ("REFUSED", "qr rd"));
-    world.recursors();
-    let Step::Forward(request) = world.step(&packet, Transport::Udp) else { panic!("kept") };
+    fixture.enable_recursors();
+    let Step::Forward(request) = fixture.step(&packet, Transport::Udp) else { panic!("kept") };
     assert_eq!(request.name, name("example.com"));
     let reverse = question("1.2.0.192.in-addr.arpa", Ptr, Edns::None);
-    assert!(matches!(world.step(&reverse, Transport::Udp), Step::Forward(_)));
-    world.register(&Instance::new("n1", "10.0.0.1", "web", ""));
-    let signers = question("web.service.consul", Other(43), Edns::None);
+    assert!(matches!(fixture.step(&reverse, Transport::Udp), Step::Forward(_)));
+    fixture.register(&Instance::new("n1", "10.0.0.1", "web", ""));
+    let ds_query = question("web.service.consul", Other(43), Edns::None);
     assert!(
-        matches!(world.step(&signers, Transport::Udp), Step::Forward(_)),
+        matches!(fixture.step(&ds_query, Transport::Udp), Step::Forward(_)),
         "DS belongs to the parent zone"
     );
-    let known = world.ask("1.0.0.10.in-addr.arpa", Ptr);
+    let known = fixture.query("1.0.0.10.in-addr.arpa", Ptr);
     assert_eq!(
         (known.values(), known.flags()),
         (vec!["n1.node.dc1.consul.".into()], "qr aa rd ra".into())
     );
-    assert_eq!(world.ask("x.service.consul", A).flags(), "qr aa rd ra");
+    assert_eq!(fixture.query("x.service.consul", A).flags(), "qr aa rd ra");
 }
 
 #[test]
 fn classifies_recursor_replies() {
-    let mut world = World::new();
-    world.recursors();
+    let mut fixture = Fixture::new();
+    fixture.enable_recursors();
     let packet = question("Example.com", A, Edns::Size(1232));
-    let Step::Forward(request) = world.step(&packet, Transport::Udp) else { panic!("kept") };
-    let outgoing = Outgoing::forward(&packet, &request, 0x0102);
+    let Step::Forward(request) = fixture.step(&packet, Transport::Udp) else { panic!("kept") };
+    let outgoing = RecursorQuery::forward(&packet, &request, 0x0102);
     assert_eq!(
         (outgoing.packet()[..2].to_vec(), &outgoing.packet()[2..]),
         (vec![1, 2], &packet[2..])
     );
     let mut reply = outgoing.packet().to_vec();
-    assert_eq!(outgoing.judge(&reply), Verdict::Stray, "a query, not a response");
+    assert_eq!(outgoing.classify(&reply), ReplyKind::Unrelated, "a query, not a response");
     reply[2] |= 0x80;
-    assert_eq!(outgoing.judge(&reply), Verdict::Answer);
+    assert_eq!(outgoing.classify(&reply), ReplyKind::Answer);
     reply[12 + 1] = b'e';
-    assert_eq!(outgoing.judge(&reply), Verdict::Answer, "names are compared case-insensitively");
+    assert_eq!(
+        outgoing.classify(&reply),
+        ReplyKind::Answer,
+        "names are compared case-insensitively"
+    );
     reply[12 + 1] = b'f';
-    assert_eq!(outgoing.judge(&reply), Verdict::Stray, "another question");
+    assert_eq!(outgoing.classify(&reply), ReplyKind::Unrelated, "another question");
     reply[12 + 1] = b'E';
-    for (rcode, verdict) in [(3, Verdict::Answer), (2, Verdict::Failed), (5, Verdict::Failed)] {
+    for (rcode, verdict) in [(3, ReplyKind::Answer), (2, ReplyKind::Failed), (5, ReplyKind::Failed)]
+    {
         reply[3] = rcode;
-        assert_eq!(outgoing.judge(&reply), verdict);
+        assert_eq!(outgoing.classify(&reply), verdict);
     }
-    assert_eq!(outgoing.judge(&reply[..12]), Verdict::Failed, "an error without the question");
+    assert_eq!(outgoing.classify(&reply[..12]), ReplyKind::Failed, "an error without the question");
     reply[0] = 9;
-    assert_eq!(outgoing.judge(&reply), Verdict::Stray, "another id");
-    assert_eq!(outgoing.judge(&[]), Verdict::Stray);
+    assert_eq!(outgoing.classify(&reply), ReplyKind::Unrelated, "another id");
+    assert_eq!(outgoing.classify(&[]), ReplyKind::Unrelated);
 }
 
 #[test]
 fn relays_replies_with_client_id() {
-    let mut world = World::new();
-    world.recursors();
-    let Step::Forward(request) = world.step(&question("x.y", A, Edns::None), Transport::Udp) else {
+    let mut fixture = Fixture::new();
+    fixture.enable_recursors();
+    let Step::Forward(request) = fixture.step(&question("x.y", A, Edns::None), Transport::Udp)
+    else {
         panic!("kept")
     };
     let small = recurse::relay(&request, vec![0; 512], Transport::Udp).unwrap();
     assert_eq!((small[..2].to_vec(), small.len()), (vec![0x42, 0x42], 512));
-    let cut = Reply::read(&recurse::relay(&request, vec![0; 513], Transport::Udp).unwrap());
-    assert_eq!((cut.flags().as_str(), cut.status().as_str()), ("qr tc rd ra", "NOERROR"));
+    let truncated = Reply::read(&recurse::relay(&request, vec![0; 513], Transport::Udp).unwrap());
+    assert_eq!(
+        (truncated.flags().as_str(), truncated.status().as_str()),
+        ("qr tc rd ra", "NOERROR")
+    );
     assert_eq!(recurse::relay(&request, vec![0; 513], Transport::Tcp).unwrap().len(), 513);
-    let failed = Reply::read(&recurse::failed(&request).unwrap());
+    let failed = Reply::read(&recurse::servfail(&request).unwrap());
     assert_eq!((failed.flags().as_str(), failed.status().as_str()), ("qr rd ra", "SERVFAIL"));
 }
 
 #[test]
 fn completes_external_cname_with_recursor_records() {
-    let mut world = World::new();
-    world.recursors();
-    world.config.service_ttl.insert("*".into(), Duration::from_secs(5));
-    world.register(&Instance::new("n1", "10.0.0.1", "ext", "DB.example.com"));
-    let asked = "ext.service.consul";
-    let pending = unfinished(&world, asked, A, Edns::Size(1232));
+    let mut fixture = Fixture::new();
+    fixture.enable_recursors();
+    fixture.config.service_ttl.insert("*".into(), Duration::from_secs(5));
+    fixture.register(&Instance::new("n1", "10.0.0.1", "ext", "DB.example.com"));
+    let query = "ext.service.consul";
+    let pending = expect_pending(&fixture, query, A, Edns::Size(1232));
     assert_eq!((pending.names.as_slice(), pending.kind), (&[name("db.example.com")][..], A));
-    assert_eq!(unfinished(&world, asked, Aaaa, Edns::None).kind, Aaaa);
-    let outgoing = Outgoing::addresses(&pending.names[0], pending.kind, 7);
+    assert_eq!(expect_pending(&fixture, query, Aaaa, Edns::None).kind, Aaaa);
+    let outgoing = RecursorQuery::addresses(&pending.names[0], pending.kind, 7);
     assert_eq!(outgoing.packet(), {
         let mut packet = question("db.example.com", A, Edns::None);
         packet[..2].copy_from_slice(&[0, 7]);
@@ -125,31 +139,33 @@ fn completes_external_cname_with_recursor_records() {
     };
     let records: Vec<Record> = std::iter::once(alias).chain((1..=6).map(address)).collect();
     let resolved = Resolved::from([(pending.names[0].clone(), records)]);
-    let finish = |pending: &Unfinished, resolved: &Resolved| {
-        let bytes = world.with(|r| r.finish(&pending.request, resolved, Transport::Udp)).unwrap();
+    let finish = |pending: &PendingAnswer, resolved: &Resolved| {
+        let bytes = fixture
+            .with_responder(|r| r.finish(&pending.request, resolved, Transport::Udp))
+            .unwrap();
         Reply::read(&bytes)
     };
     let reply = finish(&pending, &resolved);
     assert_eq!(reply.answers()[0], "ext.service.consul. 5 IN CNAME DB.example.com.");
     assert_eq!(reply.answers()[1], "db.example.com. 60 IN CNAME real.example.com.");
     assert_eq!(reply.answers().len(), 8);
-    let srv = finish(&unfinished(&world, asked, Srv, Edns::Size(1232)), &resolved);
+    let srv = finish(&expect_pending(&fixture, query, Srv, Edns::Size(1232)), &resolved);
     assert_eq!(srv.values(), ["1 1 8080 DB.example.com."]);
     assert_eq!(srv.additionals()[1], "real.example.com. 60 IN A 192.0.2.1");
-    let few = finish(&unfinished(&world, asked, Srv, Edns::None), &resolved);
-    assert_eq!(few.additionals().len(), 5, "without EDNS");
+    let limited = finish(&expect_pending(&fixture, query, Srv, Edns::None), &resolved);
+    assert_eq!(limited.additionals().len(), 5, "without EDNS");
     // If the target is unresolved, only the CNAME is returned.
     assert_eq!(finish(&pending, &Resolved::new()).answers().len(), 1);
 }
 
 #[test]
 fn cname_chain_survives_record_limits() {
-    let mut world = World::new();
-    world.recursors();
-    world.config.a_record_limit = 2;
-    world.config.udp_answer_limit = 1;
-    world.register(&Instance::new("n1", "10.0.0.1", "ext", "lb.example.com"));
-    let pending = unfinished(&world, "ext.service.consul", A, Edns::None);
+    let mut fixture = Fixture::new();
+    fixture.enable_recursors();
+    fixture.config.a_record_limit = 2;
+    fixture.config.udp_answer_limit = 1;
+    fixture.register(&Instance::new("n1", "10.0.0.1", "ext", "lb.example.com"));
+    let pending = expect_pending(&fixture, "ext.service.consul", A, Edns::None);
     let record = |owner: String, data| Record { name: name(&owner), ttl: 60, data };
     let step = |n: u8| match n {
         0 => "lb.example.com".to_owned(),
@@ -160,7 +176,8 @@ fn cname_chain_survives_record_limits() {
     records.extend((1..=4).map(|n| record(step(4), Data::Address([192, 0, 2, n].into()))));
     let resolved = Resolved::from([(pending.names[0].clone(), records)]);
     let finish = |transport| {
-        let bytes = world.with(|r| r.finish(&pending.request, &resolved, transport)).unwrap();
+        let bytes =
+            fixture.with_responder(|r| r.finish(&pending.request, &resolved, transport)).unwrap();
         Reply::read(&bytes).answers()
     };
     let answers = finish(Transport::Udp);
@@ -170,24 +187,24 @@ fn cname_chain_survives_record_limits() {
 
 #[test]
 fn second_pass_selects_same_instance_as_first() {
-    let mut world = World::new();
-    world.recursors();
+    let mut fixture = Fixture::new();
+    fixture.enable_recursors();
     for host in ["a.example", "b.example", "c.example"] {
-        world.register(&Instance::new(&host.replace('.', "-"), "10.0.0.1", "ext", host));
+        fixture.register(&Instance::new(&host.replace('.', "-"), "10.0.0.1", "ext", host));
     }
-    let asked = |seed| {
+    let query = |seed| {
         let packet = question("ext.service.consul", A, Edns::None);
-        world.with_seed(seed, |responder| responder.respond(&packet, Transport::Udp))
+        fixture.with_seed(seed, |responder| responder.respond(&packet, Transport::Udp))
     };
     let mut names = std::collections::BTreeSet::new();
     for seed in 0..20 {
-        let Step::Resolve(pending) = asked(seed) else { panic!("kept") };
-        assert_eq!(pending.moment.seed, seed);
+        let Step::Resolve(pending) = query(seed) else { panic!("kept") };
+        assert_eq!(pending.context.seed, seed);
         let address = Data::Address([192, 0, 2, 1].into());
         let record = Record { name: pending.names[0].clone(), ttl: 60, data: address };
         let resolved = Resolved::from([(pending.names[0].clone(), vec![record])]);
         let finish = |r: &dns::Responder<'_>| r.finish(&pending.request, &resolved, Transport::Udp);
-        let reply = Reply::read(&world.with_seed(pending.moment.seed, finish).unwrap());
+        let reply = Reply::read(&fixture.with_seed(pending.context.seed, finish).unwrap());
         assert_eq!(reply.answers().len(), 2, "the CNAME and its address");
         names.extend(pending.names.clone());
     }
@@ -196,23 +213,23 @@ fn second_pass_selects_same_instance_as_first() {
 
 #[test]
 fn limits_number_of_external_lookups() {
-    let mut world = World::new();
-    world.recursors();
+    let mut fixture = Fixture::new();
+    fixture.enable_recursors();
     for n in 0..40 {
         let host = format!("h{n}.example.com");
-        world.register(&Instance::new(&format!("n{n}"), "10.0.0.1", "ext", &host));
+        fixture.register(&Instance::new(&format!("n{n}"), "10.0.0.1", "ext", &host));
     }
-    assert_eq!(unfinished(&world, "ext.service.consul", Srv, Edns::None).names.len(), 16);
-    assert_eq!(unfinished(&world, "ext.service.consul", A, Edns::None).names.len(), 1);
+    assert_eq!(expect_pending(&fixture, "ext.service.consul", Srv, Edns::None).names.len(), 16);
+    assert_eq!(expect_pending(&fixture, "ext.service.consul", A, Edns::None).names.len(), 1);
 }
 
 #[test]
 fn decodes_records_from_reply() {
-    let mut world = World::new();
-    world.register(&Instance::new("n1", "10.0.0.1", "a", "b.service.consul"));
-    world.register(&Instance::new("n1", "10.0.0.1", "b", "2001:db8::1"));
+    let mut fixture = Fixture::new();
+    fixture.register(&Instance::new("n1", "10.0.0.1", "a", "b.service.consul"));
+    fixture.register(&Instance::new("n1", "10.0.0.1", "b", "2001:db8::1"));
     let Step::Reply(bytes) =
-        world.step(&question("a.service.consul", Aaaa, Edns::None), Transport::Udp)
+        fixture.step(&question("a.service.consul", Aaaa, Edns::None), Transport::Udp)
     else {
         panic!("no reply")
     };

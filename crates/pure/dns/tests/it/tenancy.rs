@@ -4,28 +4,28 @@ use dns::RecordType::{A, Aaaa, Ns, Other, Ptr, Srv, Txt};
 use state::{APPLY_VERSION, Command};
 
 use crate::{
+    fixture::{Fixture, Instance},
     reply::Reply,
-    world::{Instance, World},
 };
 
 const SOA: &str = "consul. 0 IN SOA ns.consul. hostmaster.consul. 1795381589 3600 600 86400 0";
 
 /// Registers `web` in four tenancies, distinguished by the last octet of its address.
-fn offices() -> World {
-    let mut world = World::new();
-    world.partition("team");
-    world.namespace("default", "dev");
-    world.namespace("team", "dev");
+fn four_tenancies() -> Fixture {
+    let mut fixture = Fixture::new();
+    fixture.partition("team");
+    fixture.namespace("default", "dev");
+    fixture.namespace("team", "dev");
     let web = |node, address| Instance::new(node, address, "web", "").tags(&["v1"]);
-    world.register(&web("n1", "10.0.0.1"));
-    world.register_in("default", "dev", &web("n2", "10.0.0.2"));
-    world.register_in("team", "default", &web("n3", "10.0.0.3"));
-    world.register_in("team", "dev", &web("n4", "10.0.0.4").meta("k", "v"));
-    world
+    fixture.register(&web("n1", "10.0.0.1"));
+    fixture.register_in("default", "dev", &web("n2", "10.0.0.2"));
+    fixture.register_in("team", "default", &web("n3", "10.0.0.3"));
+    fixture.register_in("team", "dev", &web("n4", "10.0.0.4").meta("k", "v"));
+    fixture
 }
 
 /// Asserts that each target in the reply resolves to the address in its glue record.
-fn assert_leads_back(world: &World, reply: &Reply) {
+fn assert_targets_resolve(fixture: &Fixture, reply: &Reply) {
     let mut targets: Vec<String> = reply.values();
     targets.sort();
     for target in targets.iter().map(|value| value.rsplit(' ').next().unwrap()) {
@@ -35,13 +35,13 @@ fn assert_leads_back(world: &World, reply: &Reply) {
             .filter_map(|line| line.strip_prefix(&format!("{target} 0 IN A ")).map(String::from))
             .collect();
         assert_eq!(glue.len(), 1, "{target} has one glue record");
-        assert_eq!(world.ask(target, A).values(), glue, "{target}");
+        assert_eq!(fixture.query(target, A).values(), glue, "{target}");
     }
 }
 
-fn assert_absent(world: &World, name: &str) {
+fn assert_nxdomain(fixture: &Fixture, name: &str) {
     for kind in [A, Aaaa, Srv, Other(15)] {
-        let reply = world.ask(name, kind);
+        let reply = fixture.query(name, kind);
         assert_eq!((reply.status().as_str(), reply.flags().as_str()), ("NXDOMAIN", "qr aa rd"));
         assert_eq!(reply.authorities(), [SOA], "{name}");
         assert_eq!(reply.answers().len() + reply.additionals().len(), 0, "{name}");
@@ -50,7 +50,7 @@ fn assert_absent(world: &World, name: &str) {
 
 #[test]
 fn resolves_services_in_named_tenancy() {
-    let world = offices();
+    let fixture = four_tenancies();
     for (suffix, expected) in [
         ("", "10.0.0.1"),
         (".default.ns", "10.0.0.1"),
@@ -67,187 +67,188 @@ fn resolves_services_in_named_tenancy() {
     ] {
         for name in ["web.service", "v1.web.service", "_web._tcp.service", "_web._v1.service"] {
             let name = format!("{name}{suffix}.consul");
-            let reply = world.ask(&name, A);
+            let reply = fixture.query(&name, A);
             assert_eq!(reply.answers(), [format!("{name}. 0 IN A {expected}")]);
             assert_eq!(reply.flags(), "qr aa rd");
         }
-        let implicit = world.ask(&format!("_web._tcp{suffix}.consul"), Srv);
+        let implicit = fixture.query(&format!("_web._tcp{suffix}.consul"), Srv);
         let address = implicit.additionals().remove(0);
         assert!(address.ends_with(&format!(" IN A {expected}")), "{suffix}: {address}");
     }
     for name in ["v2.web.service.dev.ns.team.ap.consul", "web.service.team.ap.dc2.dc.consul"] {
-        assert_eq!(world.ask(name, A).status(), "NXDOMAIN", "{name}");
+        assert_eq!(fixture.query(name, A).status(), "NXDOMAIN", "{name}");
     }
 }
 
 #[test]
 fn resolves_nodes_in_named_partition() {
-    let world = offices();
+    let fixture = four_tenancies();
     for (name, expected) in [
         ("n1.node.consul", "10.0.0.1"),
         ("n2.node.default.ns.default.ap.consul", "10.0.0.2"),
         ("n3.node.team.ap.consul", "10.0.0.3"),
         ("N4.node.TEAM.ap.dc1.dc.consul", "10.0.0.4"),
     ] {
-        assert_eq!(world.ask(name, A).values(), [expected], "{name}");
+        assert_eq!(fixture.query(name, A).values(), [expected], "{name}");
     }
-    assert_eq!(world.ask("n4.node.team.ap.consul", Txt).values(), ["\"k=v\""]);
+    assert_eq!(fixture.query("n4.node.team.ap.consul", Txt).values(), ["\"k=v\""]);
     for name in ["n3.node.consul", "n1.node.team.ap.consul", "n3.node.team.ap.dc2.dc.consul"] {
-        assert_eq!(world.ask(name, A).status(), "NXDOMAIN", "{name}");
+        assert_eq!(fixture.query(name, A).status(), "NXDOMAIN", "{name}");
     }
     // Nodes are never in a non-default namespace, even one that exists.
-    assert_absent(&world, "n2.node.dev.ns.consul");
+    assert_nxdomain(&fixture, "n2.node.dev.ns.consul");
 }
 
 #[test]
 fn unknown_partition_or_namespace_is_nxdomain() {
-    let world = offices();
-    for place in ["absent.ap", "absent.ns", "absent.ns.team.ap", "dev.ns.absent.ap", "group.sg"] {
+    let fixture = four_tenancies();
+    for suffix in ["absent.ap", "absent.ns", "absent.ns.team.ap", "dev.ns.absent.ap", "group.sg"] {
         for name in
             ["web.service", "web.connect", "web.virtual", "web.ingress", "_web._tcp.service"]
         {
-            assert_absent(&world, &format!("{name}.{place}.consul"));
+            assert_nxdomain(&fixture, &format!("{name}.{suffix}.consul"));
         }
     }
-    assert_absent(&world, "n1.node.absent.ap.consul");
-    assert_absent(&world, "n1.node.absent.ap.dc1.dc.consul");
-    assert_absent(&world, "web.virtual.absent.ap.east.peer.consul");
+    assert_nxdomain(&fixture, "n1.node.absent.ap.consul");
+    assert_nxdomain(&fixture, "n1.node.absent.ap.dc1.dc.consul");
+    assert_nxdomain(&fixture, "web.virtual.absent.ap.east.peer.consul");
     // An existing tenancy without the service.
-    assert_absent(&world, "absent.service.dev.ns.team.ap.consul");
+    assert_nxdomain(&fixture, "absent.service.dev.ns.team.ap.consul");
 }
 
 #[test]
 fn srv_targets_include_partition_and_resolve() {
-    let mut world = offices();
+    let mut fixture = four_tenancies();
     for (name, target) in [
         ("web.service.consul", "n1.node.dc1.consul."),
         ("web.service.dev.ns.consul", "n2.node.dc1.consul."),
         ("web.service.team.ap.consul", "n3.node.team.ap.dc1.dc.consul."),
         ("web.service.dev.ns.team.ap.CONSUL", "n4.node.team.ap.dc1.dc.CONSUL."),
     ] {
-        let reply = world.ask(name, Srv);
+        let reply = fixture.query(name, Srv);
         assert_eq!(reply.values(), [format!("1 1 8080 {target}")]);
-        assert_leads_back(&world, &reply);
+        assert_targets_resolve(&fixture, &reply);
     }
-    let texts = world.ask("web.service.dev.ns.team.ap.consul", Srv).additionals();
+    let texts = fixture.query("web.service.dev.ns.team.ap.consul", Srv).additionals();
     assert_eq!(texts[1], "n4.node.team.ap.dc1.dc.consul. 0 IN TXT \"k=v\"");
     // An `addr` target has no partition.
-    world.register_in("team", "default", &Instance::new("n3", "10.0.0.3", "own", "10.1.0.3"));
-    let own = world.ask("own.service.team.ap.consul", Srv);
-    assert_eq!(own.values(), ["1 1 8080 0a010003.addr.dc1.consul."]);
-    assert_leads_back(&world, &own);
+    fixture.register_in("team", "default", &Instance::new("n3", "10.0.0.3", "own", "10.1.0.3"));
+    let with_address = fixture.query("own.service.team.ap.consul", Srv);
+    assert_eq!(with_address.values(), ["1 1 8080 0a010003.addr.dc1.consul."]);
+    assert_targets_resolve(&fixture, &with_address);
 }
 
 #[test]
 fn partition_defaults_to_agent_partition() {
-    let mut world = offices();
-    world.register(&Instance::new("s1", "10.0.0.9", "consul", ""));
-    world.partition = "team";
-    assert_eq!(world.ask("web.service.consul", A).values(), ["10.0.0.3"]);
-    assert_eq!(world.ask("web.service.dc1.consul", A).values(), ["10.0.0.3"]);
-    assert_eq!(world.ask("web.service.dev.ns.consul", A).values(), ["10.0.0.4"]);
-    assert_eq!(world.ask("web.service.default.ap.consul", A).values(), ["10.0.0.1"]);
-    assert_eq!(world.ask("n3.node.consul", A).values(), ["10.0.0.3"]);
-    assert_eq!(world.ask("n1.node.consul", A).status(), "NXDOMAIN");
+    let mut fixture = four_tenancies();
+    fixture.register(&Instance::new("s1", "10.0.0.9", "consul", ""));
+    fixture.partition = "team";
+    assert_eq!(fixture.query("web.service.consul", A).values(), ["10.0.0.3"]);
+    assert_eq!(fixture.query("web.service.dc1.consul", A).values(), ["10.0.0.3"]);
+    assert_eq!(fixture.query("web.service.dev.ns.consul", A).values(), ["10.0.0.4"]);
+    assert_eq!(fixture.query("web.service.default.ap.consul", A).values(), ["10.0.0.1"]);
+    assert_eq!(fixture.query("n3.node.consul", A).values(), ["10.0.0.3"]);
+    assert_eq!(fixture.query("n1.node.consul", A).status(), "NXDOMAIN");
     for (name, target) in [
         ("web.service.consul", "n3.node.team.ap.dc1.dc.consul."),
         ("web.service.default.ap.consul", "n1.node.default.ap.dc1.dc.consul."),
     ] {
-        let reply = world.ask(name, Srv);
+        let reply = fixture.query(name, Srv);
         assert_eq!(reply.values(), [format!("1 1 8080 {target}")]);
-        assert_leads_back(&world, &reply);
+        assert_targets_resolve(&fixture, &reply);
     }
     // Servers are in the default partition.
-    let servers = world.ask("consul", Ns);
+    let servers = fixture.query("consul", Ns);
     assert_eq!(servers.values(), ["s1.node.default.ap.dc1.dc.consul."]);
-    assert_leads_back(&world, &servers);
+    assert_targets_resolve(&fixture, &servers);
 }
 
 #[test]
 fn reverse_lookups_use_agent_partition() {
-    let mut world = offices();
-    let own = Instance::new("n4", "10.0.0.4", "own", "10.1.0.4");
-    world.register_in("team", "dev", &own);
-    world.register_in("default", "dev", &Instance::new("n2", "10.0.0.2", "own", "10.1.0.2"));
-    let pointers = |world: &World, last: &str| world.ask(&format!("{last}.in-addr.arpa"), Ptr);
-    assert_eq!(pointers(&world, "2.0.0.10").values(), ["n2.node.dc1.consul."]);
-    assert_eq!(pointers(&world, "2.0.1.10").values(), ["own.service.dev.ns.dc1.dc.consul."]);
+    let mut fixture = four_tenancies();
+    let with_address = Instance::new("n4", "10.0.0.4", "own", "10.1.0.4");
+    fixture.register_in("team", "dev", &with_address);
+    fixture.register_in("default", "dev", &Instance::new("n2", "10.0.0.2", "own", "10.1.0.2"));
+    let pointers =
+        |fixture: &Fixture, last: &str| fixture.query(&format!("{last}.in-addr.arpa"), Ptr);
+    assert_eq!(pointers(&fixture, "2.0.0.10").values(), ["n2.node.dc1.consul."]);
+    assert_eq!(pointers(&fixture, "2.0.1.10").values(), ["own.service.dev.ns.dc1.dc.consul."]);
     for other in ["3.0.0.10", "4.0.1.10"] {
-        assert_eq!(pointers(&world, other).status(), "NXDOMAIN", "{other}");
+        assert_eq!(pointers(&fixture, other).status(), "NXDOMAIN", "{other}");
     }
-    world.partition = "team";
+    fixture.partition = "team";
     for (last, pointer, address) in [
         ("3.0.0.10", "n3.node.team.ap.dc1.dc.consul.", "10.0.0.3"),
         ("4.0.1.10", "own.service.dev.ns.team.ap.dc1.dc.consul.", "10.1.0.4"),
     ] {
-        assert_eq!(pointers(&world, last).values(), [pointer]);
-        assert_eq!(world.ask(pointer, A).values(), [address]);
+        assert_eq!(pointers(&fixture, last).values(), [pointer]);
+        assert_eq!(fixture.query(pointer, A).values(), [address]);
     }
-    assert_eq!(pointers(&world, "2.0.0.10").status(), "NXDOMAIN");
+    assert_eq!(pointers(&fixture, "2.0.0.10").status(), "NXDOMAIN");
 }
 
 #[test]
 fn peers_are_scoped_to_partition() {
-    let mut world = offices();
-    let far = |node, address| Instance::new(node, address, "web", "");
-    world.import_into("team", "default", "east", "web", &[far("far", "10.9.0.1")]);
+    let mut fixture = four_tenancies();
+    let remote = |node, address| Instance::new(node, address, "web", "");
+    fixture.import_into("team", "default", "east", "web", &[remote("far", "10.9.0.1")]);
     // The peer's namespaces need not exist locally.
-    world.import_into("team", "sales", "west", "web", &[far("far", "10.9.0.2").port(90)]);
+    fixture.import_into("team", "sales", "west", "web", &[remote("far", "10.9.0.2").port(90)]);
     for name in ["web.service.east.peer.team.ap.consul", "web.service.team.ap.east.peer.consul"] {
-        assert_eq!(world.ask(name, A).values(), ["10.9.0.1"], "{name}");
+        assert_eq!(fixture.query(name, A).values(), ["10.9.0.1"], "{name}");
     }
-    assert_absent(&world, "web.service.east.peer.consul");
-    assert_absent(&world, "web.service.west.peer.team.ap.consul");
-    let reply = world.ask("_web._tcp.sales.ns.west.peer.team.ap.consul", Srv);
+    assert_nxdomain(&fixture, "web.service.east.peer.consul");
+    assert_nxdomain(&fixture, "web.service.west.peer.team.ap.consul");
+    let reply = fixture.query("_web._tcp.sales.ns.west.peer.team.ap.consul", Srv);
     assert_eq!(reply.values(), ["1 1 90 far.node.team.ap.west.peer.consul."]);
-    assert_leads_back(&world, &reply);
-    world.partition = "team";
-    assert_eq!(world.ask("web.service.east.peer.consul", A).values(), ["10.9.0.1"]);
-    assert_eq!(world.ask("web.service.sales.ns.west.peer.consul", A).values(), ["10.9.0.2"]);
-    assert_eq!(world.ask("web.service.east.peer.default.ap.consul", A).status(), "NXDOMAIN");
+    assert_targets_resolve(&fixture, &reply);
+    fixture.partition = "team";
+    assert_eq!(fixture.query("web.service.east.peer.consul", A).values(), ["10.9.0.1"]);
+    assert_eq!(fixture.query("web.service.sales.ns.west.peer.consul", A).values(), ["10.9.0.2"]);
+    assert_eq!(fixture.query("web.service.east.peer.default.ap.consul", A).status(), "NXDOMAIN");
 }
 
 #[test]
 fn connect_and_virtual_lookups_respect_tenancy() {
-    let mut world = offices();
-    world.apply(Command::RaiseApplyVersion { version: APPLY_VERSION });
+    let mut fixture = four_tenancies();
+    fixture.apply(Command::RaiseApplyVersion { version: APPLY_VERSION });
     let proxy =
         |node, address| Instance::new(node, address, "web-sidecar-proxy", "").proxy_for("web");
-    let (near, dev) = (proxy("n1", "10.0.0.1"), proxy("n4", "10.0.0.4"));
-    world.register(&near);
-    world.register_in("team", "dev", &dev);
-    assert_eq!(world.ask("web.connect.consul", A).values(), ["10.0.0.1"]);
-    assert_eq!(world.ask("web.connect.dev.ns.team.ap.consul", A).values(), ["10.0.0.4"]);
-    assert_eq!(world.ask("web.connect.team.ap.consul", A).status(), "NXDOMAIN");
-    assert_eq!(world.ask("web.virtual.consul", A).values(), ["240.0.0.1"]);
-    assert_eq!(world.ask("web.virtual.dev.ns.team.ap.consul", A).values(), ["240.0.0.2"]);
+    let (local, dev) = (proxy("n1", "10.0.0.1"), proxy("n4", "10.0.0.4"));
+    fixture.register(&local);
+    fixture.register_in("team", "dev", &dev);
+    assert_eq!(fixture.query("web.connect.consul", A).values(), ["10.0.0.1"]);
+    assert_eq!(fixture.query("web.connect.dev.ns.team.ap.consul", A).values(), ["10.0.0.4"]);
+    assert_eq!(fixture.query("web.connect.team.ap.consul", A).status(), "NXDOMAIN");
+    assert_eq!(fixture.query("web.virtual.consul", A).values(), ["240.0.0.1"]);
+    assert_eq!(fixture.query("web.virtual.dev.ns.team.ap.consul", A).values(), ["240.0.0.2"]);
     // The tenancy exists, but the service has no virtual IP in it.
-    let none = world.ask("web.virtual.team.ap.consul", A);
+    let none = fixture.query("web.virtual.team.ap.consul", A);
     assert_eq!((none.status().as_str(), none.answers().len()), ("NOERROR", 0));
 }
 
 #[test]
 fn targets_resolve_when_tenancy_is_named_like_keyword() {
-    let mut world = World::new();
-    world.partition("node");
-    world.namespace("node", "service");
+    let mut fixture = Fixture::new();
+    fixture.partition("node");
+    fixture.namespace("node", "service");
     let web = Instance::new("n1", "10.0.0.1", "web", "");
-    world.register_in("node", "service", &web);
-    let reply = world.ask("web.service.service.ns.node.ap.consul", Srv);
+    fixture.register_in("node", "service", &web);
+    let reply = fixture.query("web.service.service.ns.node.ap.consul", Srv);
     assert_eq!(reply.values(), ["1 1 8080 n1.node.node.ap.dc1.dc.consul."]);
-    assert_leads_back(&world, &reply);
-    world.import("node", "web", &[Instance::new("far", "10.9.0.1", "web", "")]);
-    let reply = world.ask("web.service.node.peer.consul", Srv);
+    assert_targets_resolve(&fixture, &reply);
+    fixture.import("node", "web", &[Instance::new("far", "10.9.0.1", "web", "")]);
+    let reply = fixture.query("web.service.node.peer.consul", Srv);
     assert_eq!(reply.values(), ["1 1 8080 far.node.node.peer.consul."]);
-    assert_leads_back(&world, &reply);
+    assert_targets_resolve(&fixture, &reply);
 }
 
 #[test]
 fn follows_cnames_across_partitions() {
-    let mut world = offices();
+    let mut fixture = four_tenancies();
     let host = "web.service.dev.ns.team.ap.consul";
-    world.register(&Instance::new("n1", "10.0.0.1", "front", host));
+    fixture.register(&Instance::new("n1", "10.0.0.1", "front", host));
     let expected =
         [format!("front.service.consul. 0 IN CNAME {host}."), format!("{host}. 0 IN A 10.0.0.4")];
-    assert_eq!(world.ask("front.service.consul", A).answers(), expected);
+    assert_eq!(fixture.query("front.service.consul", A).answers(), expected);
 }

@@ -3,7 +3,7 @@
 use mesh::DefaultPolicy;
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, question};
+use crate::cluster::{Cluster, plan_query};
 
 const TABLE: &str = include_str!("../data/calls.json");
 
@@ -31,19 +31,23 @@ fn decisions_match_call_table() {
         for entry in group["entries"].as_array().unwrap() {
             cluster.write(entry);
         }
-        let mut question = question("db-sidecar-proxy");
-        question.default = policy(group);
-        let plan = mesh::plan(&cluster.reader(), &question).unwrap();
+        let mut query = plan_query("db-sidecar-proxy");
+        query.default = policy(group);
+        let plan = mesh::plan(&cluster.reader(), &query).unwrap();
         for call in group["calls"].as_array().unwrap() {
             let mut uri = call["caller"].as_str().unwrap().to_owned();
             for name in ["home", "east", "west", "nowhere"] {
                 uri = uri.replace(&format!("{{{name}}}"), &format!("{name}.consul"));
             }
             let decision = plan.authorize(&uri);
-            let about = format!("{}: {call}: {decision:?}", group["name"]);
-            assert_eq!(Some(decision.allowed), call["allowed"].as_bool(), "{about}");
-            assert!(decision.reason.starts_with(call["reason"].as_str().unwrap()), "{about}");
-            assert_eq!(decision.rule.is_some(), decision.reason.starts_with("Matched"), "{about}");
+            let context = format!("{}: {call}: {decision:?}", group["name"]);
+            assert_eq!(Some(decision.allowed), call["allowed"].as_bool(), "{context}");
+            assert!(decision.reason.starts_with(call["reason"].as_str().unwrap()), "{context}");
+            assert_eq!(
+                decision.rule.is_some(),
+                decision.reason.starts_with("Matched"),
+                "{context}"
+            );
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Test fixture: a state store with a CA, populated through commands.
 
-use mesh::{DefaultPolicy, Question, Who};
+use mesh::{DefaultPolicy, PlanQuery, ProxyRef};
 use model::Tenancy;
 use serde_json::{Value, json};
 use state::{Command, Envelope, FORMAT, Reader, Reply, RequestId, Store};
@@ -21,25 +21,25 @@ fn root(name: &str) -> Value {
 impl Cluster {
     pub(crate) fn new() -> Self {
         let mut cluster = Self { store: Store::default() };
-        cluster.run(&json!({"CaInitialise": {
+        cluster.apply(&json!({"CaInitialise": {
             "cluster_id": "home", "roots": [root("home root")], "private_key": "none",
         }}));
         cluster
     }
 
-    pub(crate) fn run(&mut self, command: &Value) -> Reply {
+    pub(crate) fn apply(&mut self, command: &Value) -> Reply {
         let index = self.store.index() + 1;
         let command: Command = serde_json::from_value(command.clone()).unwrap();
         let request_id = RequestId(index, 7);
         let envelope = Envelope { format: FORMAT, now: index, request_id, command };
         let reply = self.store.apply(index, &envelope).reply;
-        assert!(!matches!(reply, Reply::Refused(_)), "{reply:?}");
+        assert!(!matches!(reply, Reply::Rejected(_)), "{reply:?}");
         reply
     }
 
     /// Registers an instance, given as in `/v1/catalog/register`, on a node in dc1.
     pub(crate) fn register(&mut self, node: &str, service: &Value, status: &str) {
-        self.run(&json!({"Register": {
+        self.apply(&json!({"Register": {
             "scope": {"partition": "default", "peer": ""},
             "node": {"Node": node, "Address": "10.0.0.1", "Datacenter": "dc1"},
             "skip_node_update": false, "service": service,
@@ -48,24 +48,24 @@ impl Cluster {
     }
 
     /// Writes a config entry given in its user-facing JSON form.
-    pub(crate) fn write(&mut self, typed: &Value) {
-        let mut entry = model::ConfigEntry::decode(typed).unwrap();
+    pub(crate) fn write(&mut self, raw: &Value) {
+        let mut entry = model::ConfigEntry::decode(raw).unwrap();
         entry.set_tenancy(&Tenancy::default());
         entry.normalise().unwrap();
         let tenancy = json!({"partition": "default", "namespace": "default"});
         let entry = serde_json::to_value(entry).unwrap();
-        self.run(&json!({"ConfigPut": {"tenancy": tenancy, "entry": entry}}));
+        self.apply(&json!({"ConfigPut": {"tenancy": tenancy, "entry": entry}}));
     }
 
     /// Creates a peering with `name`, whose trust domain is `domain`, and returns the import epoch.
     pub(crate) fn peer(&mut self, name: &str, domain: &str) -> u64 {
-        self.run(&json!({"PeeringGenerate": {
+        self.apply(&json!({"PeeringGenerate": {
             "peering": {"peering": {"ID": name, "Name": name, "Partition": "default", "State": "PENDING"}},
             "establishment": "none",
         }}));
-        let reply = self.run(&json!({"ImportBegin": {"id": name}}));
+        let reply = self.apply(&json!({"ImportBegin": {"id": name}}));
         let Reply::Index(epoch) = reply else { panic!("{reply:?}") };
-        self.run(&json!({"TrustBundlePut": {"id": name, "epoch": epoch, "bundle": {
+        self.apply(&json!({"TrustBundlePut": {"id": name, "epoch": epoch, "bundle": {
             "TrustDomain": domain, "PeerName": name, "Partition": "default",
             "RootPEMs": [format!("{name} root")], "ExportedPartition": "",
         }}}));
@@ -86,7 +86,8 @@ impl Cluster {
 }
 
 /// Returns the plan query for proxy `id` on `node-1`.
-pub(crate) fn question(id: &str) -> Question {
-    let who = Who::Registered { tenancy: Tenancy::default(), node: "node-1".into(), id: id.into() };
-    Question { who, default: DefaultPolicy::Implied(true) }
+pub(crate) fn plan_query(id: &str) -> PlanQuery {
+    let proxy =
+        ProxyRef::Registered { tenancy: Tenancy::default(), node: "node-1".into(), id: id.into() };
+    PlanQuery { proxy, default: DefaultPolicy::Implied(true) }
 }

@@ -1,10 +1,10 @@
 //! Contents of a plan, and the changes that invalidate it.
 
-use mesh::{Application, NoPlan, Obstacle, Plan, Upstream};
+use mesh::{Application, Plan, PlanError, Upstream, UpstreamError};
 use serde_json::{Value, json};
 use state::Reader;
 
-use crate::cluster::{Cluster, question};
+use crate::cluster::{Cluster, plan_query};
 
 fn web(upstreams: &Value) -> Value {
     json!({
@@ -24,7 +24,7 @@ fn proxy_of_db(id: &str, port: u16) -> Value {
 }
 
 fn plan(cluster: &Cluster) -> Plan {
-    mesh::plan(&cluster.reader(), &question("web-sidecar-proxy")).unwrap()
+    mesh::plan(&cluster.reader(), &plan_query("web-sidecar-proxy")).unwrap()
 }
 
 fn ports(upstream: &Upstream) -> Vec<(u16, u16)> {
@@ -38,7 +38,7 @@ fn plan_of_registered_proxy_is_complete() {
     let upstreams = json!([{"DestinationName": "DB", "LocalBindPort": 9191}]);
     cluster.register("node-1", &web(&upstreams), "passing");
     cluster.register("node-1", &proxy_of_db("a", 1), "critical");
-    assert_eq!(plan(&cluster).upstreams[0].obstacle, Some(Obstacle::Unhealthy));
+    assert_eq!(plan(&cluster).upstreams[0].obstacle, Some(UpstreamError::Unhealthy));
     cluster.register("node-1", &proxy_of_db("b", 2), "passing");
     cluster.register("node-2", &proxy_of_db("c", 3), "warning");
     let plan = plan(&cluster);
@@ -50,11 +50,11 @@ fn plan_of_registered_proxy_is_complete() {
     );
     assert_eq!(inbound.application_timeout.as_millis(), 250);
     let upstream = &plan.upstreams[0];
-    assert_eq!(upstream.wanted.listen.to_string(), "127.0.0.1:9191");
+    assert_eq!(upstream.spec.listen.to_string(), "127.0.0.1:9191");
     assert_eq!((ports(upstream), upstream.obstacle), (vec![(2, 3), (3, 1)], None));
     assert_eq!(&*upstream.callees[0].sni, "db.default.dc1.internal.home.consul");
     assert_eq!(&*upstream.callees[0].ids[0], "spiffe://home.consul/ns/default/dc/dc1/svc/db");
-    assert_eq!(plan.trust.of_called("").unwrap().root_pems, ["home root"]);
+    assert_eq!(plan.trust.upstream_bundle("").unwrap().root_pems, ["home root"]);
 
     let json = serde_json::to_string(&plan).unwrap();
     assert_eq!(serde_json::from_str::<Plan>(&json).unwrap(), plan);
@@ -68,14 +68,14 @@ fn external_service_is_reached_through_terminating_gateway() {
     let gateway =
         json!({"ID": "out", "Service": "out", "Kind": "terminating-gateway", "Port": 8443});
     cluster.register("node-2", &gateway, "passing");
-    assert_eq!(plan(&cluster).upstreams[0].obstacle, Some(Obstacle::NoInstance));
-    for behind in ["mail", "*"] {
+    assert_eq!(plan(&cluster).upstreams[0].obstacle, Some(UpstreamError::NoInstance));
+    for linked in ["mail", "*"] {
         cluster.register("node-3", &json!({"ID": "m", "Service": "mail", "Port": 25}), "passing");
         cluster.write(
-            &json!({"Kind": "terminating-gateway", "Name": "out", "Services": [{"Name": behind}]}),
+            &json!({"Kind": "terminating-gateway", "Name": "out", "Services": [{"Name": linked}]}),
         );
         let upstream = &plan(&cluster).upstreams[0];
-        assert_eq!((ports(upstream), upstream.obstacle), (vec![(8443, 1)], None), "{behind}");
+        assert_eq!((ports(upstream), upstream.obstacle), (vec![(8443, 1)], None), "{linked}");
         assert_eq!(&*upstream.callees[0].ids[0], "spiffe://home.consul/ns/default/dc/dc1/svc/mail");
     }
 }
@@ -83,14 +83,14 @@ fn external_service_is_reached_through_terminating_gateway() {
 #[test]
 fn imported_upstream_uses_exporter_sni_and_address() {
     let mut cluster = Cluster::new();
-    let wanted =
+    let upstream_in =
         |peer: &str| json!({"DestinationName": "api", "DestinationPeer": peer, "LocalBindPort": 1});
-    let upstreams = json!([wanted("East"), wanted("nobody"), wanted("liar")]);
+    let upstreams = json!([upstream_in("East"), upstream_in("nobody"), upstream_in("liar")]);
     cluster.register("node-1", &web(&upstreams), "passing");
-    assert_eq!(plan(&cluster).upstreams[0].obstacle, Some(Obstacle::NoPeer));
+    assert_eq!(plan(&cluster).upstreams[0].obstacle, Some(UpstreamError::NoPeer));
     let epoch = cluster.peer("east", "east.consul");
     cluster.peer("liar", "home.consul");
-    assert_eq!(plan(&cluster).upstreams[0].obstacle, Some(Obstacle::NoInstance));
+    assert_eq!(plan(&cluster).upstreams[0].obstacle, Some(UpstreamError::NoInstance));
 
     let proxy = |id: &str, meta: Value| {
         json!({
@@ -105,7 +105,7 @@ fn imported_upstream_uses_exporter_sni_and_address() {
     };
     let meta =
         json!({"SNI": ["api.sni"], "SpiffeID": ["spiffe://east.consul/x"], "Protocol": "tcp"});
-    cluster.run(&json!({"ReplaceImported": {"id": "east", "epoch": epoch, "services": [{
+    cluster.apply(&json!({"ReplaceImported": {"id": "east", "epoch": epoch, "services": [{
         "name": "api-sidecar-proxy", "instances": [proxy("1", meta), proxy("2", json!({}))],
     }]}}));
     let plan = plan(&cluster);
@@ -113,11 +113,11 @@ fn imported_upstream_uses_exporter_sni_and_address() {
     assert_eq!((callees.len(), &*callees[0].sni), (1, "api.sni"));
     let endpoint = &callees[0].endpoints[0];
     assert_eq!((&*endpoint.address, endpoint.port), ("192.0.2.1", 443));
-    assert_eq!(plan.trust.of_called("east").unwrap().root_pems, ["east root"]);
-    assert_eq!(plan.upstreams[1].obstacle, Some(Obstacle::NoPeer));
-    assert_eq!(plan.upstreams[2].obstacle, Some(Obstacle::FalseBundle));
+    assert_eq!(plan.trust.upstream_bundle("east").unwrap().root_pems, ["east root"]);
+    assert_eq!(plan.upstreams[1].obstacle, Some(UpstreamError::NoPeer));
+    assert_eq!(plan.upstreams[2].obstacle, Some(UpstreamError::FalseBundle));
     assert_eq!(
-        plan.trust.of_callers().len(),
+        plan.trust.inbound_bundles().len(),
         1,
         "an upstream peer is not trusted for inbound connections"
     );
@@ -127,8 +127,8 @@ fn imported_upstream_uses_exporter_sni_and_address() {
 fn missing_proxy_registers_a_watch() {
     let cluster = Cluster::new();
     let reader = cluster.reader();
-    let missing = mesh::plan(&reader, &question("web-sidecar-proxy"));
-    assert!(matches!(missing, Err(NoPlan::NoProxy { .. })));
+    let missing = mesh::plan(&reader, &plan_query("web-sidecar-proxy"));
+    assert!(matches!(missing, Err(PlanError::NoProxy { .. })));
     assert!(!reader.finish().1.is_empty());
 }
 
@@ -142,7 +142,7 @@ fn plan_index_changes_only_for_relevant_writes() {
     );
     let index = |cluster: &Cluster| {
         let reader = Reader::new(&cluster.store);
-        mesh::plan(&reader, &question("web-sidecar-proxy")).unwrap();
+        mesh::plan(&reader, &plan_query("web-sidecar-proxy")).unwrap();
         reader.finish().0
     };
     let before = index(&cluster);

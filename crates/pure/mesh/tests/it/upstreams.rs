@@ -1,11 +1,11 @@
 //! Upstreams in a plan: ACL filtering, prepared queries, Unix sockets and warnings.
 
-use mesh::{Bind, NoPlan, Obstacle, Plan};
+use mesh::{Bind, Plan, PlanError, UpstreamError};
 use model::acl::{Authorizer, DefaultPolicy, Rules};
 use serde_json::{Value, json};
 use state::Reader;
 
-use crate::cluster::{Cluster, question};
+use crate::cluster::{Cluster, plan_query};
 
 const WEB: &str = r#"service "web" { policy = "write" }"#;
 const SERVICES: &str = r#"service_prefix "" { policy = "read" }"#;
@@ -32,7 +32,7 @@ fn db(port: u16, tag: &str) -> Value {
     })
 }
 
-fn calling(kind: &str, name: &str) -> Cluster {
+fn with_upstream(kind: &str, name: &str) -> Cluster {
     let upstream = json!({"DestinationType": kind, "DestinationName": name, "LocalBindPort": 1});
     cluster(json!({"Upstreams": [upstream]}))
 }
@@ -40,64 +40,64 @@ fn calling(kind: &str, name: &str) -> Cluster {
 fn put_query(cluster: &mut Cluster, service: &Value) {
     let query =
         json!({"ID": "8f246b77-f3e1-ff88-5b48-8ec93abf3e05", "Name": "best", "Service": service});
-    cluster.run(&json!({"PreparedQueryPut": {"query": query, "create": true}}));
+    cluster.apply(&json!({"PreparedQueryPut": {"query": query, "create": true}}));
 }
 
 fn plan(cluster: &Cluster) -> Plan {
-    mesh::plan(&cluster.reader(), &question("web-sidecar-proxy")).unwrap()
+    mesh::plan(&cluster.reader(), &plan_query("web-sidecar-proxy")).unwrap()
 }
 
-fn plan_with(cluster: &Cluster, rules: &[&str]) -> Result<Plan, NoPlan> {
+fn plan_with(cluster: &Cluster, rules: &[&str]) -> Result<Plan, PlanError> {
     let acl = Authorizer::new(Rules::parse(&rules.join("\n")).unwrap(), DefaultPolicy::Deny);
-    mesh::plan(&Reader::with_rights(&cluster.store, &acl), &question("web-sidecar-proxy"))
+    mesh::plan(&Reader::with_authorizer(&cluster.store, &acl), &plan_query("web-sidecar-proxy"))
 }
 
-fn ports(plan: &Plan) -> Result<Vec<u16>, Obstacle> {
+fn ports(plan: &Plan) -> Result<Vec<u16>, UpstreamError> {
     let upstream = &plan.upstreams[0];
     let endpoints = upstream.callees.iter().flat_map(|callee| &callee.endpoints);
-    upstream.obstacle.map_or_else(|| Ok(endpoints.map(|one| one.port).collect()), Err)
+    upstream.obstacle.map_or_else(|| Ok(endpoints.map(|endpoint| endpoint.port).collect()), Err)
 }
 
 #[test]
 fn instances_on_nodes_without_node_read_are_hidden() {
     for (kind, name) in [("service", "db"), ("prepared_query", "best")] {
-        let mut cluster = calling(kind, name);
+        let mut cluster = with_upstream(kind, name);
         put_query(&mut cluster, &json!({"Service": "db"}));
         cluster.write(&json!({
             "Kind": "service-intentions", "Name": "*", "Sources": [{"Name": "x", "Action": "deny"}],
         }));
-        let seen = |nodes| plan_with(&cluster, &[WEB, SERVICES, nodes]).unwrap();
-        assert_eq!(ports(&seen("")), Err(Obstacle::Hidden), "{kind}");
-        assert_eq!(ports(&seen(r#"node "node-3" { policy = "read" }"#)), Ok(vec![3]), "{kind}");
-        assert_eq!(seen(r#"node_prefix "" { policy = "read" }"#), plan(&cluster), "{kind}");
-        assert_eq!(seen("").inbound, plan(&cluster).inbound, "intentions are never hidden");
-        assert!(matches!(plan_with(&cluster, &[SERVICES]), Err(NoPlan::Denied(_))), "{kind}");
+        let plan_for = |nodes| plan_with(&cluster, &[WEB, SERVICES, nodes]).unwrap();
+        assert_eq!(ports(&plan_for("")), Err(UpstreamError::Hidden), "{kind}");
+        assert_eq!(ports(&plan_for(r#"node "node-3" { policy = "read" }"#)), Ok(vec![3]), "{kind}");
+        assert_eq!(plan_for(r#"node_prefix "" { policy = "read" }"#), plan(&cluster), "{kind}");
+        assert_eq!(plan_for("").inbound, plan(&cluster).inbound, "intentions are never hidden");
+        assert!(matches!(plan_with(&cluster, &[SERVICES]), Err(PlanError::Denied(_))), "{kind}");
     }
 }
 
 #[test]
 fn a_prepared_query_selects_by_tag_and_health() {
-    let mut cluster = calling("prepared_query", "best");
-    assert_eq!(ports(&plan(&cluster)), Err(Obstacle::NoQuery));
+    let mut cluster = with_upstream("prepared_query", "best");
+    assert_eq!(ports(&plan(&cluster)), Err(UpstreamError::NoQuery));
     put_query(&mut cluster, &json!({"Service": "db", "Tags": ["replica"], "OnlyPassing": true}));
     let found = plan(&cluster);
     assert_eq!(ports(&found), Ok(vec![3]));
     let id = &found.upstreams[0].callees[0].ids[0];
     assert_eq!(&**id, "spiffe://home.consul/ns/default/dc/dc1/svc/db");
     cluster.register("node-3", &db(3, "replica"), "warning");
-    assert_eq!(ports(&plan(&cluster)), Err(Obstacle::EmptyQuery));
+    assert_eq!(ports(&plan(&cluster)), Err(UpstreamError::EmptyQuery));
 }
 
 #[test]
 fn a_prepared_query_fails_over_to_a_peer() {
-    let mut cluster = calling("prepared_query", "best");
+    let mut cluster = with_upstream("prepared_query", "best");
     put_query(&mut cluster, &json!({"Service": "db", "Failover": {"Targets": [{"Peer": "east"}]}}));
     let epoch = cluster.peer("east", "east.consul");
     let mut imported = db(9, "far");
     imported["Connect"] =
         json!({"PeerMeta": {"SNI": ["db.sni"], "SpiffeID": ["spiffe://east.consul/db"]}});
     let node = json!({"Node": "far", "Address": "192.0.2.1", "Datacenter": "dc2"});
-    cluster.run(&json!({"ReplaceImported": {"id": "east", "epoch": epoch, "services": [{
+    cluster.apply(&json!({"ReplaceImported": {"id": "east", "epoch": epoch, "services": [{
         "name": "db-sidecar-proxy", "instances": [{"Node": node, "Service": imported, "Checks": []}],
     }]}}));
     assert_eq!(ports(&plan(&cluster)), Ok(vec![2, 3]));
@@ -106,10 +106,10 @@ fn a_prepared_query_fails_over_to_a_peer() {
     }
     let plan = plan_with(&cluster, &[WEB]).unwrap();
     assert_eq!(ports(&plan), Ok(vec![9]));
-    let roots = plan.trust.of_called(&plan.upstreams[0].wanted.peer).unwrap();
+    let roots = plan.trust.upstream_bundle(&plan.upstreams[0].spec.peer).unwrap();
     assert_eq!(roots.root_pems, ["east root"]);
     assert_eq!(
-        plan.trust.of_callers().len(),
+        plan.trust.inbound_bundles().len(),
         1,
         "an upstream peer is not trusted for inbound connections"
     );
@@ -126,11 +126,11 @@ fn binds_unix_socket_and_warns_of_unsupported_settings() {
         ],
     })));
     assert_eq!(
-        plan.upstreams[0].wanted.listen,
+        plan.upstreams[0].spec.listen,
         Bind::Unix { path: "/run/db".into(), mode: "0600".into() }
     );
     assert_eq!(ports(&plan), Ok(vec![2, 3]));
-    assert_eq!(plan.upstreams[1].obstacle, Some(Obstacle::OtherDatacenter));
+    assert_eq!(plan.upstreams[1].obstacle, Some(UpstreamError::OtherDatacenter));
     let warnings = [
         "the built-in proxy does not support Mode",
         "the built-in proxy does not support Upstreams.MeshGateway.Mode",
@@ -142,11 +142,11 @@ fn binds_unix_socket_and_warns_of_unsupported_settings() {
 
 #[test]
 fn config_entry_warns_of_ignored_settings() {
-    let warning = |typed: Value| {
-        let mut entry = model::ConfigEntry::decode(&typed).unwrap();
+    let warning = |raw: Value| {
+        let mut entry = model::ConfigEntry::decode(&raw).unwrap();
         entry.set_tenancy(&model::Tenancy::default());
         entry.normalise().unwrap();
-        entry.without_effect()
+        entry.no_effect_warning()
     };
     let limits = json!({"Overrides": [{"Name": "x", "Limits": {"MaxConnections": 3}}]});
     for (kind, field, value, named) in [
@@ -172,11 +172,11 @@ fn config_entry_warns_of_ignored_settings() {
         ("service-defaults", "UpstreamConfig", limits, Some("UpstreamConfig.Overrides.Limits")),
         ("service-defaults", "Protocol", json!("http"), None),
     ] {
-        let mut typed = json!({"Kind": kind, field: value});
+        let mut raw = json!({"Kind": kind, field: value});
         if kind != "mesh" {
-            typed["Name"] = json!(if kind == "proxy-defaults" { "global" } else { "db" });
+            raw["Name"] = json!(if kind == "proxy-defaults" { "global" } else { "db" });
         }
-        let warning = warning(typed);
+        let warning = warning(raw);
         let found = warning.as_deref().map(|text| {
             let (_, rest) = text.split_once(" is stored, but ").unwrap();
             rest.split_once(" has no effect: ").unwrap().0

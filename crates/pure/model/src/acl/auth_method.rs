@@ -6,7 +6,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use syntax::{decoder::is_spelling_of, duration::GoDuration};
 
-use super::{InvalidObject, SHORTEST_TOKEN_TTL, name::is_method, place::object, token::REDACTED};
+use super::{
+    InvalidObject, MIN_TOKEN_TTL, name::is_valid_method_name, place::object, token::REDACTED,
+};
 use crate::{Str, shape, stored_times::duration_text};
 
 object! {
@@ -54,10 +56,10 @@ impl fmt::Debug for MethodConfig {
 }
 
 /// Keys whose values are secrets, matched at any depth and in any spelling the decoder accepts.
-const SECRETS: [&str; 3] = ["OIDCClientSecret", "ServiceAccountJWT", "PemKey"];
+const SECRET_KEYS: [&str; 3] = ["OIDCClientSecret", "ServiceAccountJWT", "PemKey"];
 
 fn is_secret(setting: &str) -> bool {
-    SECRETS.iter().any(|secret| is_spelling_of(setting, secret))
+    SECRET_KEYS.iter().any(|secret| is_spelling_of(setting, secret))
 }
 
 fn redact_settings(settings: &mut Map<String, Value>) {
@@ -106,18 +108,17 @@ impl AuthMethod {
 
     /// Validates everything except the type-specific configuration.
     pub fn validate(&self) -> Result<(), InvalidObject> {
-        let invalid =
-            |reason: &str| InvalidObject::because(format!("Invalid Auth Method: {reason}"));
+        let invalid = |reason: &str| InvalidObject::err(format!("Invalid Auth Method: {reason}"));
         if self.name.is_empty() {
             return invalid("no Name is set");
         }
-        if !is_method(&self.name) {
+        if !is_valid_method_name(&self.name) {
             return invalid("invalid Name. Only alphanumeric characters, '-' and '_' are allowed");
         }
         let ttl = self.max_token_ttl;
-        if ttl != GoDuration::ZERO && ttl < SHORTEST_TOKEN_TTL {
-            let text = format!("MaxTokenTTL {ttl} cannot be less than {SHORTEST_TOKEN_TTL}");
-            return InvalidObject::because(text);
+        if ttl != GoDuration::ZERO && ttl < MIN_TOKEN_TTL {
+            let text = format!("MaxTokenTTL {ttl} cannot be less than {MIN_TOKEN_TTL}");
+            return InvalidObject::err(text);
         }
         // Writing back a redacted read would overwrite the secrets with the placeholder.
         if let Some(setting) = redacted_setting(&self.config.0) {
@@ -159,12 +160,12 @@ mod tests {
             method.config.0.insert(setting.to_owned(), json!("hunter2"));
         }
         assert_eq!(method.validate(), Ok(()));
-        let hidden = method.redacted();
-        let shown = |name: &str| hidden.config.0[name].as_str().unwrap();
+        let redacted = method.redacted();
+        let shown = |name: &str| redacted.config.0[name].as_str().unwrap();
         assert_eq!((shown("OIDCClientSecret"), shown("serviceaccountjwt")), (REDACTED, REDACTED));
         assert_eq!(shown("Host"), "hunter2");
-        let refused = hidden.validate().unwrap_err().to_string();
-        assert!(refused.contains("write the secret itself"), "{refused}");
+        let error = redacted.validate().unwrap_err().to_string();
+        assert!(error.contains("write the secret itself"), "{error}");
     }
 
     /// acl/A-35
@@ -172,13 +173,13 @@ mod tests {
     fn warns_when_tokens_never_expire() {
         let method = AuthMethod::new(&Tenancy::default());
         assert!(method.warning().unwrap().contains("set MaxTokenTTL"));
-        let ending = AuthMethod { max_token_ttl: GoDuration::from_secs(60), ..method };
-        assert_eq!(ending.warning(), None);
+        let with_ttl = AuthMethod { max_token_ttl: GoDuration::from_secs(60), ..method };
+        assert_eq!(with_ttl.warning(), None);
     }
 
     #[test]
     fn validation_errors_match_consul() {
-        let refused = |name: &str, seconds, locality: &str| {
+        let error = |name: &str, seconds, locality: &str| {
             let method = AuthMethod {
                 name: name.into(),
                 max_token_ttl: GoDuration::from_secs(seconds),
@@ -187,9 +188,9 @@ mod tests {
             };
             method.validate().unwrap_err().to_string()
         };
-        assert_eq!(refused("", 0, ""), "Invalid Auth Method: no Name is set");
-        assert!(refused("a b", 0, "").contains("invalid Name."));
-        assert_eq!(refused("a", 1, ""), "MaxTokenTTL 1s cannot be less than 1m0s");
-        assert!(refused("a", 0, "nope").contains("TokenLocality should be one of"));
+        assert_eq!(error("", 0, ""), "Invalid Auth Method: no Name is set");
+        assert!(error("a b", 0, "").contains("invalid Name."));
+        assert_eq!(error("a", 1, ""), "MaxTokenTTL 1s cannot be less than 1m0s");
+        assert!(error("a", 0, "nope").contains("TokenLocality should be one of"));
     }
 }

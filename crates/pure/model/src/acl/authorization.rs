@@ -1,29 +1,29 @@
 //! ACL permissions and their enforcement.
 //!
-//! A [`Right`] is an [`Access`] level on some [`Names`] of a [`Resource`]. Every command, query and
+//! A [`Permission`] is an [`Access`] level on some [`Names`] of a [`Resource`]. Every command, query and
 //! operation declares what it needs as a [`Required`] in an exhaustive `requires` method, so a new
 //! one does not compile without a declaration.
 //!
 //! Policy text is parsed into [`Rules`]. The rules of all of a token's policies are merged and
 //! turned into an [`Authorizer`], which decides each permission and falls back to the
-//! [`DefaultPolicy`] where no rule matches. A failed check yields a [`Lack`], which formats
+//! [`DefaultPolicy`] where no rule matches. A failed check yields a [`MissingPermission`], which formats
 //! Consul's "Permission denied" message.
 
 mod authorizer;
+mod denial;
 mod labels;
 mod level;
-mod place;
-mod refusal;
 mod rules;
+mod tenancy_pattern;
 
 #[cfg(test)]
 mod tests;
 
 pub use authorizer::{Authorizer, DefaultPolicy};
+pub use denial::{ANONYMOUS, MissingPermission};
 pub use level::Level;
-pub use refusal::{ANONYMOUS, Lack};
 pub(crate) use rules::quoted_label;
-pub use rules::{Rewritten, Rules, RulesError};
+pub use rules::{RewrittenPolicy, Rules, RulesError};
 
 use crate::{Caller, Str, Tenancy};
 
@@ -76,7 +76,7 @@ pub enum Names {
     /// A single name.
     One(Str),
     /// All names with this prefix.
-    Below(Str),
+    Prefix(Str),
     /// At least one name.
     Any,
     /// Every possible name.
@@ -85,7 +85,7 @@ pub enum Names {
 
 /// An ACL permission, such as `service:read` on `web`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Right {
+pub struct Permission {
     pub resource: Resource,
     pub access: Access,
     pub names: Names,
@@ -98,38 +98,43 @@ pub enum Required {
     /// No permission is required. List results are still filtered by the caller's ACLs.
     Nothing,
     /// A single permission.
-    Right(Right),
+    Permission(Permission),
     /// All of these.
     All(Vec<Self>),
     /// At least one of these.
     Any(Vec<Self>),
     /// The inner requirement, but a denial does not name the missing permission, which could reveal
     /// what exists.
-    Quietly(Box<Self>),
+    Concealed(Box<Self>),
     /// The caller must be an agent or server of this cluster.
-    Agency,
+    AgentOnly,
     /// The caller must be a server of this cluster. No ACL permission suffices.
-    Duty,
+    ServerOnly,
 }
 
-impl Right {
+impl Permission {
     /// Requires `access` to the resource called `name`.
-    pub fn to(resource: Resource, access: Access, tenancy: &Tenancy, name: &Str) -> Required {
-        Self::of(resource, access, tenancy, Names::One(name.clone()))
+    pub fn named(resource: Resource, access: Access, tenancy: &Tenancy, name: &Str) -> Required {
+        Self::required(resource, access, tenancy, Names::One(name.clone()))
     }
 
     /// Requires `access` to an unnamed resource.
-    pub fn to_all(resource: Resource, access: Access, tenancy: &Tenancy) -> Required {
-        Self::of(resource, access, tenancy, Names::Unnamed)
+    pub fn unnamed(resource: Resource, access: Access, tenancy: &Tenancy) -> Required {
+        Self::required(resource, access, tenancy, Names::Unnamed)
     }
 
     /// Requires `access` to all names that start with `prefix`.
-    pub fn below(resource: Resource, access: Access, tenancy: &Tenancy, prefix: &Str) -> Required {
-        Self::of(resource, access, tenancy, Names::Below(prefix.clone()))
+    pub fn prefixed(
+        resource: Resource,
+        access: Access,
+        tenancy: &Tenancy,
+        prefix: &Str,
+    ) -> Required {
+        Self::required(resource, access, tenancy, Names::Prefix(prefix.clone()))
     }
 
-    fn of(resource: Resource, access: Access, tenancy: &Tenancy, names: Names) -> Required {
-        Required::Right(Self { resource, access, names, tenancy: tenancy.clone() })
+    fn required(resource: Resource, access: Access, tenancy: &Tenancy, names: Names) -> Required {
+        Required::Permission(Self { resource, access, names, tenancy: tenancy.clone() })
     }
 }
 
@@ -139,40 +144,47 @@ impl Required {
     ///
     /// # Errors
     /// Returns the missing permission.
-    pub fn check(&self, caller: &Caller, allows: &dyn Fn(&Right) -> bool) -> Result<(), Lack> {
+    pub fn check(
+        &self,
+        caller: &Caller,
+        allows: &dyn Fn(&Permission) -> bool,
+    ) -> Result<(), MissingPermission> {
         if *caller == Caller::Server {
             return Ok(());
         }
-        let has = |is: bool| if is { Ok(()) } else { Err(Lack::Unnamed) };
+        let require =
+            |condition: bool| if condition { Ok(()) } else { Err(MissingPermission::Unnamed) };
         match self {
             Self::Nothing => Ok(()),
-            Self::Right(right) if allows(right) => Ok(()),
-            Self::Right(right) => Err(Lack::Right(right.clone())),
+            Self::Permission(permission) if allows(permission) => Ok(()),
+            Self::Permission(permission) => Err(MissingPermission::Permission(permission.clone())),
             Self::All(parts) => parts.iter().try_for_each(|part| part.check(caller, allows)),
             // A denial names the last alternative.
             Self::Any(parts) => {
-                let mut lack = Lack::Unnamed;
+                let mut denial = MissingPermission::Unnamed;
                 for part in parts {
                     match part.check(caller, allows) {
                         Ok(()) => return Ok(()),
-                        Err(lacking) => lack = lacking,
+                        Err(missing) => denial = missing,
                     }
                 }
-                Err(lack)
+                Err(denial)
             }
-            Self::Quietly(required) => required.check(caller, allows).map_err(|_| Lack::Unnamed),
-            Self::Agency => has(*caller == Caller::Agent),
-            Self::Duty => has(false),
+            Self::Concealed(required) => {
+                required.check(caller, allows).map_err(|_| MissingPermission::Unnamed)
+            }
+            Self::AgentOnly => require(*caller == Caller::Agent),
+            Self::ServerOnly => require(false),
         }
     }
 
     /// Returns `true` if [`Self::check`] succeeds.
-    pub fn is_met(&self, caller: &Caller, allows: &dyn Fn(&Right) -> bool) -> bool {
+    pub fn is_met(&self, caller: &Caller, allows: &dyn Fn(&Permission) -> bool) -> bool {
         self.check(caller, allows).is_ok()
     }
 
     /// Wraps the requirement so that a denial does not name the missing permission.
-    pub fn quietly(self) -> Self {
-        Self::Quietly(Box::new(self))
+    pub fn concealed(self) -> Self {
+        Self::Concealed(Box::new(self))
     }
 }

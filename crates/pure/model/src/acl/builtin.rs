@@ -15,20 +15,20 @@ const MANAGEMENT: &str = "global-management";
 const READ_ONLY: &str = "builtin/global-read-only";
 
 /// Returns rules that grant `level` on every resource.
-const fn everything(level: &'static str) -> [RuleLine; 12] {
+const fn rules_for_all_resources(level: &'static str) -> [RuleLine; 12] {
     [
-        RuleLine::whole("acl", level),
-        RuleLine::of("agent_prefix", "", level),
-        RuleLine::of("event_prefix", "", level),
-        RuleLine::of("key_prefix", "", level),
-        RuleLine::whole("keyring", level),
-        RuleLine::of("node_prefix", "", level),
-        RuleLine::whole("operator", level),
-        RuleLine::whole("mesh", level),
-        RuleLine::whole("peering", level),
-        RuleLine::of("query_prefix", "", level),
-        RuleLine::of("service_prefix", "", level).with_intentions(level),
-        RuleLine::of("session_prefix", "", level),
+        RuleLine::unlabeled("acl", level),
+        RuleLine::labeled("agent_prefix", "", level),
+        RuleLine::labeled("event_prefix", "", level),
+        RuleLine::labeled("key_prefix", "", level),
+        RuleLine::unlabeled("keyring", level),
+        RuleLine::labeled("node_prefix", "", level),
+        RuleLine::unlabeled("operator", level),
+        RuleLine::unlabeled("mesh", level),
+        RuleLine::unlabeled("peering", level),
+        RuleLine::labeled("query_prefix", "", level),
+        RuleLine::labeled("service_prefix", "", level).with_intentions(level),
+        RuleLine::labeled("session_prefix", "", level),
     ]
 }
 
@@ -36,10 +36,10 @@ const fn everything(level: &'static str) -> [RuleLine; 12] {
 /// missing or their rules come from a different release.
 pub fn builtin_policies() -> [Policy; 2] {
     let policy = |digit, name: &str, description: &str, level| Policy {
-        id: format!("{}{digit:02}", super::RESERVED_IDS).into(),
+        id: format!("{}{digit:02}", super::RESERVED_ID_PREFIX).into(),
         name: name.into(),
         description: description.into(),
-        rules: rule_text::write(&everything(level), "").into(),
+        rules: rule_text::write(&rules_for_all_resources(level), "").into(),
         ..Policy::new(&Tenancy::default())
     };
     [
@@ -68,12 +68,16 @@ mod tests {
 
     #[test]
     fn builtin_policies_have_consul_ids_and_rules() {
-        let [all, reading] = builtin_policies();
-        assert_eq!(&*all.id, "00000000-0000-0000-0000-000000000001");
-        assert_eq!(&*reading.id, "00000000-0000-0000-0000-000000000002");
-        assert!(all.is_builtin() && all.validate().is_ok() && reading.validate().is_ok());
+        let [management, read_only] = builtin_policies();
+        assert_eq!(&*management.id, "00000000-0000-0000-0000-000000000001");
+        assert_eq!(&*read_only.id, "00000000-0000-0000-0000-000000000002");
+        assert!(
+            management.is_builtin()
+                && management.validate().is_ok()
+                && read_only.validate().is_ok()
+        );
         let end = "service_prefix \"\" {\n\tpolicy = \"write\"\n\tintentions = \"write\"\n}\nsession_prefix \"\" {\n\tpolicy = \"write\"\n}";
-        assert!(all.rules.ends_with(end), "{}", all.rules);
-        assert_eq!(&*all.rules.replace("write", "read"), &*reading.rules);
+        assert!(management.rules.ends_with(end), "{}", management.rules);
+        assert_eq!(&*management.rules.replace("write", "read"), &*read_only.rules);
     }
 }

@@ -14,7 +14,7 @@ pub struct ContentHash(#[serde(with = "shape::base64_bytes")] Vec<u8>);
 
 impl ContentHash {
     /// Computes the SHA-256 of `texts`. Each is length-prefixed, so the encoding is unambiguous.
-    pub(super) fn of<'t>(texts: impl IntoIterator<Item = &'t str>) -> Self {
+    pub(super) fn compute<'t>(texts: impl IntoIterator<Item = &'t str>) -> Self {
         let mut hasher = Sha256::new();
         for text in texts {
             hasher.update((text.len() as u64).to_be_bytes());
@@ -34,9 +34,9 @@ pub fn fingerprint(secret: &str) -> Str {
 }
 
 /// Computes HMAC-SHA256 (RFC 2104).
-pub fn hmac(key: &[u8], text: &[u8]) -> [u8; 32] {
+pub fn hmac(key: &[u8], message: &[u8]) -> [u8; 32] {
     let mac = Hmac::<Sha256>::new_from_slice(key).expect("HMAC accepts keys of any length");
-    mac.chain_update(text).finalize().into_bytes().into()
+    mac.chain_update(message).finalize().into_bytes().into()
 }
 
 #[cfg(test)]
@@ -45,14 +45,14 @@ mod tests {
 
     #[test]
     fn content_hash_depends_on_field_boundaries() {
-        assert_ne!(ContentHash::of(["ab", "c"]), ContentHash::of(["a", "bc"]));
-        assert_eq!(ContentHash::of(["ab"]).to_hex().len(), 64);
+        assert_ne!(ContentHash::compute(["ab", "c"]), ContentHash::compute(["a", "bc"]));
+        assert_eq!(ContentHash::compute(["ab"]).to_hex().len(), 64);
     }
 
     #[test]
     fn fingerprint_is_hex_sha256() {
-        let known = "2cf24dba5fb0a30e26e83b2ac5b9e29e1b161e5c1fa7425e73043362938b9824";
-        assert_eq!(&*fingerprint("hello"), known);
+        let expected = "2cf24dba5fb0a30e26e83b2ac5b9e29e1b161e5c1fa7425e73043362938b9824";
+        assert_eq!(&*fingerprint("hello"), expected);
     }
 
     /// RFC 4231, test cases 2 and 6.

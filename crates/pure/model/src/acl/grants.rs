@@ -26,7 +26,7 @@ pub struct Link {
 
 /// The kind of object that a set of grants belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Holder {
+pub enum GrantOwner {
     Role,
     /// A global token, valid in all datacenters.
     Token,
@@ -34,7 +34,7 @@ pub enum Holder {
     LocalToken,
 }
 
-impl fmt::Display for Holder {
+impl fmt::Display for GrantOwner {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(if *self == Self::Role { "role" } else { "token" })
     }
@@ -56,9 +56,9 @@ pub struct Grants {
 
 impl Grants {
     /// Validates everything except the links, and merges duplicates.
-    pub fn normalised(mut self, holder: Holder) -> Result<Self, InvalidObject> {
-        self.service_identities.iter().try_for_each(|identity| identity.validate(holder))?;
-        self.node_identities.iter().try_for_each(|identity| identity.validate(holder))?;
+    pub fn normalised(mut self, owner: GrantOwner) -> Result<Self, InvalidObject> {
+        self.service_identities.iter().try_for_each(|identity| identity.validate(owner))?;
+        self.node_identities.iter().try_for_each(|identity| identity.validate(owner))?;
         for policy in &mut self.templated_policies {
             policy.validate()?;
             let TemplatedPolicy { template_name, template_variables, datacenters, .. } = policy;
@@ -66,10 +66,10 @@ impl Grants {
             let datacenters = std::mem::take(datacenters);
             *policy = TemplatedPolicy { datacenters, ..TemplatedPolicy::new(template_name, name) };
         }
-        unite(&mut self.service_identities, |identity| {
+        merge_duplicates(&mut self.service_identities, |identity| {
             (identity.service_name.clone(), &mut identity.datacenters)
         });
-        unite(&mut self.templated_policies, |policy| {
+        merge_duplicates(&mut self.templated_policies, |policy| {
             let variable = policy.template_variables.clone().unwrap_or_default();
             ((policy.template_name.clone(), variable.name), &mut policy.datacenters)
         });
@@ -82,72 +82,72 @@ impl Grants {
 
     /// Returns a warning if an identity or templated policy has an invalid datacenter name.
     pub fn warning(&self) -> Option<String> {
-        let of_services = self.service_identities.iter().flat_map(|one| &one.datacenters);
-        let of_nodes = self.node_identities.iter().map(|one| &one.datacenter);
-        let of_templates = self.templated_policies.iter().flat_map(|one| &one.datacenters);
-        datacenter_warning(of_services.chain(of_nodes).chain(of_templates))
+        let service_dcs = self.service_identities.iter().flat_map(|entry| &entry.datacenters);
+        let node_dcs = self.node_identities.iter().map(|entry| &entry.datacenter);
+        let template_dcs = self.templated_policies.iter().flat_map(|entry| &entry.datacenters);
+        datacenter_warning(service_dcs.chain(node_dcs).chain(template_dcs))
     }
 
     /// Rejects node identities outside the default namespace, because nodes are not namespaced.
     pub(super) fn check_namespace(&self, namespace: &str) -> Result<(), InvalidObject> {
-        let is_of_node = |policy: &TemplatedPolicy| policy.is_of_node();
-        let has_node =
-            !self.node_identities.is_empty() || self.templated_policies.iter().any(is_of_node);
+        let is_node_template = |policy: &TemplatedPolicy| policy.is_node_template();
+        let has_node = !self.node_identities.is_empty()
+            || self.templated_policies.iter().any(is_node_template);
         if namespace == DEFAULT || !has_node {
             return Ok(());
         }
-        InvalidObject::because(
+        InvalidObject::err(
             "Node identities can only be used on tokens and roles in the default namespace",
         )
     }
 
     /// Returns the strings covered by the content hash.
-    pub(super) fn texts(&self) -> Vec<&str> {
-        let mut texts = Vec::new();
+    pub(super) fn hash_inputs(&self) -> Vec<&str> {
+        let mut hash_inputs = Vec::new();
         for policy in &self.policies {
-            texts.extend(["policy", &policy.id]);
+            hash_inputs.extend(["policy", &policy.id]);
         }
         for identity in &self.service_identities {
-            texts.extend(["service", &identity.service_name]);
-            texts.extend(identity.datacenters.iter().map(|name| &**name));
+            hash_inputs.extend(["service", &identity.service_name]);
+            hash_inputs.extend(identity.datacenters.iter().map(|name| &**name));
         }
         for identity in &self.node_identities {
-            texts.extend(["node", &identity.node_name, &identity.datacenter]);
+            hash_inputs.extend(["node", &identity.node_name, &identity.datacenter]);
         }
         for policy in &self.templated_policies {
             let name = policy.template_variables.as_ref().map_or("", |variables| &variables.name);
-            texts.extend(["template", &policy.template_name, name]);
-            texts.extend(policy.datacenters.iter().map(|name| &**name));
+            hash_inputs.extend(["template", &policy.template_name, name]);
+            hash_inputs.extend(policy.datacenters.iter().map(|name| &**name));
         }
-        texts
+        hash_inputs
     }
 }
 
 /// Merges entries that differ only in their datacenters. An empty list means all datacenters.
-fn unite<T, K: Ord>(entries: &mut Vec<T>, parts: impl Fn(&mut T) -> (K, &mut Vec<Str>)) {
-    let mut united: Vec<T> = Vec::with_capacity(entries.len());
+fn merge_duplicates<T, K: Ord>(entries: &mut Vec<T>, parts: impl Fn(&mut T) -> (K, &mut Vec<Str>)) {
+    let mut merged: Vec<T> = Vec::with_capacity(entries.len());
     let mut positions = BTreeMap::new();
     for mut entry in std::mem::take(entries) {
         let (key, datacenters) = parts(&mut entry);
         match positions.entry(key) {
             Entry::Vacant(position) => {
-                position.insert(united.len());
-                united.push(entry);
+                position.insert(merged.len());
+                merged.push(entry);
             }
             Entry::Occupied(position) => {
-                let (_, known) = parts(&mut united[*position.get()]);
-                match known.is_empty() || datacenters.is_empty() {
-                    true => known.clear(),
-                    false => known.append(datacenters),
+                let (_, existing) = parts(&mut merged[*position.get()]);
+                match existing.is_empty() || datacenters.is_empty() {
+                    true => existing.clear(),
+                    false => existing.append(datacenters),
                 }
             }
         }
     }
-    for (_, datacenters) in united.iter_mut().map(&parts) {
+    for (_, datacenters) in merged.iter_mut().map(&parts) {
         datacenters.sort();
         datacenters.dedup();
     }
-    *entries = united;
+    *entries = merged;
 }
 
 #[cfg(test)]
@@ -163,7 +163,7 @@ mod tests {
     fn merges_datacenters_of_duplicate_entries() {
         let template = |datacenter: &str| TemplatedPolicy {
             datacenters: vec![datacenter.into()],
-            ..TemplatedPolicy::of_service("web")
+            ..TemplatedPolicy::for_service("web")
         };
         let grants = Grants {
             service_identities: vec![
@@ -175,7 +175,7 @@ mod tests {
             templated_policies: vec![template("dc2"), template("dc1")],
             ..Grants::default()
         };
-        let grants = grants.normalised(Holder::Token).unwrap();
+        let grants = grants.normalised(GrantOwner::Token).unwrap();
         assert_eq!(
             grants.service_identities,
             [service("web", &["dc1", "dc2"]), service("api", &[])]
@@ -188,31 +188,31 @@ mod tests {
     fn merging_duplicates_takes_linear_time() {
         let mut entries: Vec<_> =
             (0..2_000).map(|n| service(&format!("s{}", n / 2), &[])).collect();
-        let looks = std::cell::Cell::new(0);
-        unite(&mut entries, |identity| {
-            looks.set(looks.get() + 1);
+        let visits = std::cell::Cell::new(0);
+        merge_duplicates(&mut entries, |identity| {
+            visits.set(visits.get() + 1);
             (identity.service_name.clone(), &mut identity.datacenters)
         });
         assert_eq!((entries.len(), &*entries[10].service_name), (1_000, "s10"));
-        assert!(looks.get() <= 4_000, "{}", looks.get());
+        assert!(visits.get() <= 4_000, "{}", visits.get());
     }
 
     #[test]
     fn errors_name_the_field_and_owner_kind() {
-        let refused = |grants: Grants, holder| grants.normalised(holder).unwrap_err().to_string();
-        let of_service =
+        let error = |grants: Grants, owner| grants.normalised(owner).unwrap_err().to_string();
+        let with_service =
             |identity| Grants { service_identities: vec![identity], ..Grants::default() };
         assert_eq!(
-            refused(of_service(service("", &[])), Holder::Role),
+            error(with_service(service("", &[])), GrantOwner::Role),
             "Service identity is missing the service name field on this role"
         );
         assert_eq!(
-            refused(of_service(service("web", &["dc1"])), Holder::LocalToken),
+            error(with_service(service("web", &["dc1"])), GrantOwner::LocalToken),
             "Service identity \"web\" cannot specify a list of datacenters on a local token"
         );
         let node = NodeIdentity { node_name: "n1".into(), datacenter: "".into() };
         assert_eq!(
-            refused(Grants { node_identities: vec![node], ..Grants::default() }, Holder::Token),
+            error(Grants { node_identities: vec![node], ..Grants::default() }, GrantOwner::Token),
             "Node identity is missing the datacenter field on this token"
         );
     }

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{InvalidObject, TemplatedPolicy, grants::Holder, name::is_identity};
+use super::{InvalidObject, TemplatedPolicy, grants::GrantOwner, name::is_valid_identity_name};
 use crate::Str;
 
 /// Grants the permissions needed by a service and its sidecar proxy.
@@ -25,20 +25,20 @@ pub struct NodeIdentity {
 }
 
 impl ServiceIdentity {
-    pub(super) fn validate(&self, holder: Holder) -> Result<(), InvalidObject> {
+    pub(super) fn validate(&self, owner: GrantOwner) -> Result<(), InvalidObject> {
         let name = &self.service_name;
         if name.is_empty() {
-            return InvalidObject::because(format!(
-                "Service identity is missing the service name field on this {holder}"
+            return InvalidObject::err(format!(
+                "Service identity is missing the service name field on this {owner}"
             ));
         }
-        if holder == Holder::LocalToken && !self.datacenters.is_empty() {
-            return InvalidObject::because(format!(
+        if owner == GrantOwner::LocalToken && !self.datacenters.is_empty() {
+            return InvalidObject::err(format!(
                 "Service identity {name:?} cannot specify a list of datacenters on a local token"
             ));
         }
-        if !is_identity(name) {
-            return InvalidObject::because(format!(
+        if !is_valid_identity_name(name) {
+            return InvalidObject::err(format!(
                 "Service identity {name:?} has an invalid name. Only lowercase alphanumeric characters, '-' and '_' are allowed"
             ));
         }
@@ -48,7 +48,7 @@ impl ServiceIdentity {
     /// Returns the equivalent templated policy.
     pub fn template(&self) -> TemplatedPolicy {
         let datacenters = self.datacenters.clone();
-        TemplatedPolicy { datacenters, ..TemplatedPolicy::of_service(&self.service_name) }
+        TemplatedPolicy { datacenters, ..TemplatedPolicy::for_service(&self.service_name) }
     }
 
     /// Renders the policy rules.
@@ -58,16 +58,16 @@ impl ServiceIdentity {
 }
 
 impl NodeIdentity {
-    pub(super) fn validate(&self, holder: Holder) -> Result<(), InvalidObject> {
+    pub(super) fn validate(&self, owner: GrantOwner) -> Result<(), InvalidObject> {
         for (value, field) in [(&self.node_name, "node name"), (&self.datacenter, "datacenter")] {
             if value.is_empty() {
-                return InvalidObject::because(format!(
-                    "Node identity is missing the {field} field on this {holder}"
+                return InvalidObject::err(format!(
+                    "Node identity is missing the {field} field on this {owner}"
                 ));
             }
         }
-        if !is_identity(&self.node_name) {
-            return InvalidObject::because(
+        if !is_valid_identity_name(&self.node_name) {
+            return InvalidObject::err(
                 "Node identity has an invalid name. Only lowercase alphanumeric characters, '-' and '_' are allowed",
             );
         }
@@ -77,7 +77,7 @@ impl NodeIdentity {
     /// Returns the equivalent templated policy.
     pub fn template(&self) -> TemplatedPolicy {
         let datacenters = vec![self.datacenter.clone()];
-        TemplatedPolicy { datacenters, ..TemplatedPolicy::of_node(&self.node_name) }
+        TemplatedPolicy { datacenters, ..TemplatedPolicy::for_node(&self.node_name) }
     }
 
     /// Renders the policy rules.

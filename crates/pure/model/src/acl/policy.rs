@@ -1,10 +1,13 @@
 //! ACL policies.
 
-use super::{InvalidObject, RESERVED_IDS, digest::ContentHash, name::check_policy, place::object};
+use super::{
+    InvalidObject, RESERVED_ID_PREFIX, digest::ContentHash, name::validate_policy_name,
+    place::object,
+};
 use crate::{
     Str, Tenancy,
     acl::{Rules, RulesError},
-    shown,
+    sanitize_name,
 };
 
 object! {
@@ -31,18 +34,18 @@ object! {
 impl Policy {
     /// Returns `true` if the ID is in the range reserved for built-in policies.
     pub fn is_builtin(&self) -> bool {
-        self.id.starts_with(RESERVED_IDS)
+        self.id.starts_with(RESERVED_ID_PREFIX)
     }
 
     /// Returns `true` if the policy applies in `datacenter`.
-    pub fn holds_in(&self, datacenter: &str) -> bool {
-        holds_in(&self.datacenters, datacenter)
+    pub fn applies_in(&self, datacenter: &str) -> bool {
+        applies_in(&self.datacenters, datacenter)
     }
 
     /// Returns `true` if the policy lists `datacenter` only with different letter case. Consul does
     /// not apply it there, so it grants nothing, but its denials still apply.
     pub fn only_restricts_in(&self, datacenter: &str) -> bool {
-        !self.holds_in(datacenter)
+        !self.applies_in(datacenter)
             && self.datacenters.iter().any(|name| name.eq_ignore_ascii_case(datacenter))
     }
 
@@ -52,17 +55,17 @@ impl Policy {
     /// As [`Rules::load`].
     pub fn load_rules(&self) -> Result<Rules, RulesError> {
         let rules = Rules::load(&self.rules, &self.tenancy())?;
-        let is_for_all = self.is_builtin() && self.tenancy() == Tenancy::default();
-        Ok(if is_for_all { rules.everywhere() } else { rules })
+        let is_global = self.is_builtin() && self.tenancy() == Tenancy::default();
+        Ok(if is_global { rules.everywhere() } else { rules })
     }
 
     /// Returns a key that two hashed policies share only if [`Self::load_rules`] gives the same
     /// result.
     pub fn cache_key(&self) -> Str {
         let hash = self.hash.to_hex();
-        let unsealed = if hash.is_empty() { &*self.rules } else { "" };
-        let texts = [&*self.partition, &*self.namespace, &*self.id, &hash, unsealed];
-        ContentHash::of(texts).to_hex().into()
+        let unhashed_rules = if hash.is_empty() { &*self.rules } else { "" };
+        let inputs = [&*self.partition, &*self.namespace, &*self.id, &hash, unhashed_rules];
+        ContentHash::compute(inputs).to_hex().into()
     }
 
     /// Returns warnings about ineffective or misleading parts of the policy, one ASCII line each.
@@ -78,21 +81,21 @@ impl Policy {
     /// Validates the name. The caller is responsible for parsing the rules.
     pub fn validate(&self) -> Result<(), InvalidObject> {
         // A built-in policy may keep its reserved name.
-        let is_kept = self.is_builtin() && super::builtin::is_builtin_name(&self.name);
-        if is_kept { Ok(()) } else { check_policy(&self.name) }
+        let has_builtin_name = self.is_builtin() && super::builtin::is_builtin_name(&self.name);
+        if has_builtin_name { Ok(()) } else { validate_policy_name(&self.name) }
     }
 
     /// Recomputes the content hash.
     #[must_use]
-    pub fn sealed(mut self) -> Self {
-        let texts = [&*self.name, &*self.description, &*self.rules].into_iter();
-        self.hash = ContentHash::of(texts.chain(self.datacenters.iter().map(|name| &**name)));
+    pub fn with_hash(mut self) -> Self {
+        let inputs = [&*self.name, &*self.description, &*self.rules].into_iter();
+        self.hash = ContentHash::compute(inputs.chain(self.datacenters.iter().map(|name| &**name)));
         self
     }
 }
 
 /// Returns `true` if `datacenters` is empty or contains `datacenter`.
-pub(super) fn holds_in(datacenters: &[Str], datacenter: &str) -> bool {
+pub(super) fn applies_in(datacenters: &[Str], datacenter: &str) -> bool {
     datacenters.is_empty() || datacenters.iter().any(|name| **name == *datacenter)
 }
 
@@ -100,7 +103,7 @@ pub(super) fn holds_in(datacenters: &[Str], datacenter: &str) -> bool {
 /// lowercase.
 pub(super) fn datacenter_warning<'n>(names: impl IntoIterator<Item = &'n Str>) -> Option<String> {
     let name = names.into_iter().find(|name| name.contains(|c: char| c.is_ascii_uppercase()))?;
-    let name = shown(name);
+    let name = sanitize_name(name);
     let name = name.escape_default();
     Some(format!("nothing is granted in the datacenter \"{name}\"; write its name in lower case"))
 }

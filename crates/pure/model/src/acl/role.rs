@@ -1,7 +1,8 @@
 //! ACL roles.
 
 use super::{
-    Grants, InvalidObject, digest::ContentHash, grants::Holder, name::is_role, place::object,
+    Grants, InvalidObject, digest::ContentHash, grants::GrantOwner, name::is_valid_role_name,
+    place::object,
 };
 use crate::Str;
 
@@ -26,23 +27,23 @@ impl Role {
     /// Validates everything except the links, and merges duplicate grants.
     pub fn normalised(mut self) -> Result<Self, InvalidObject> {
         if self.name.is_empty() {
-            return InvalidObject::because("Invalid Role: no Name is set");
+            return InvalidObject::err("Invalid Role: no Name is set");
         }
-        if !is_role(&self.name) {
-            return InvalidObject::because(
+        if !is_valid_role_name(&self.name) {
+            return InvalidObject::err(
                 "Invalid Role: invalid Name. Only alphanumeric characters, '-' and '_' are allowed",
             );
         }
         self.grants.check_namespace(&self.namespace)?;
-        self.grants = std::mem::take(&mut self.grants).normalised(Holder::Role)?;
+        self.grants = std::mem::take(&mut self.grants).normalised(GrantOwner::Role)?;
         Ok(self)
     }
 
     /// Recomputes the content hash.
     #[must_use]
-    pub fn sealed(mut self) -> Self {
-        let texts = [&*self.name, &*self.description].into_iter();
-        self.hash = ContentHash::of(texts.chain(self.grants.texts()));
+    pub fn with_hash(mut self) -> Self {
+        let inputs = [&*self.name, &*self.description].into_iter();
+        self.hash = ContentHash::compute(inputs.chain(self.grants.hash_inputs()));
         self
     }
 }
@@ -58,21 +59,21 @@ mod tests {
     fn grants_are_flattened_in_json_and_msgpack() {
         let mut role = Role { name: "r1".into(), ..Role::new(&Tenancy::default()) };
         role.grants.policies = vec![Link { id: "1".into(), name: "p1".into() }];
-        let role = role.normalised().unwrap().sealed();
-        let printed = serde_json::to_value(&role).unwrap();
-        assert_eq!(printed["Policies"], json!([{"ID": "1", "Name": "p1"}]));
-        assert_eq!((printed.get("NodeIdentities"), printed.get("Namespace")), (None, None));
+        let role = role.normalised().unwrap().with_hash();
+        let serialized = serde_json::to_value(&role).unwrap();
+        assert_eq!(serialized["Policies"], json!([{"ID": "1", "Name": "p1"}]));
+        assert_eq!((serialized.get("NodeIdentities"), serialized.get("Namespace")), (None, None));
         let bytes = rmp_serde::to_vec_named(&role).unwrap();
         assert_eq!(rmp_serde::from_slice::<Role>(&bytes).unwrap(), role);
     }
 
     #[test]
     fn rejects_invalid_names() {
-        let refused = |name: &str| {
+        let error = |name: &str| {
             let role = Role { name: name.into(), ..Role::new(&Tenancy::default()) };
             role.normalised().unwrap_err().to_string()
         };
-        assert_eq!(refused(""), "Invalid Role: no Name is set");
-        assert!(refused("a b").starts_with("Invalid Role: invalid Name."));
+        assert_eq!(error(""), "Invalid Role: no Name is set");
+        assert!(error("a b").starts_with("Invalid Role: invalid Name."));
     }
 }

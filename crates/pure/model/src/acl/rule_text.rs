@@ -16,12 +16,12 @@ pub(super) struct RuleLine {
 
 impl RuleLine {
     /// Creates a rule for an unlabeled resource, such as `acl`.
-    pub(super) const fn whole(resource: &'static str, level: &'static str) -> Self {
+    pub(super) const fn unlabeled(resource: &'static str, level: &'static str) -> Self {
         Self { resource, label: None, level, intentions: None }
     }
 
     /// Creates a rule for a resource name or prefix.
-    pub(super) const fn of(
+    pub(super) const fn labeled(
         resource: &'static str,
         label: &'static str,
         level: &'static str,
@@ -61,8 +61,8 @@ mod tests {
     #[test]
     fn renders_rules_as_hcl() {
         let rules = [
-            RuleLine::whole("acl", "write"),
-            RuleLine::of("service", "{name}-proxy", "write").with_intentions("read"),
+            RuleLine::unlabeled("acl", "write"),
+            RuleLine::labeled("service", "{name}-proxy", "write").with_intentions("read"),
         ];
         let text = "\nacl = \"write\"\nservice \"web-proxy\" {\n\tpolicy = \"write\"\n\tintentions = \"read\"\n}";
         assert_eq!(write(&rules, "web"), text);

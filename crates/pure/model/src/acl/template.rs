@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 use super::{
     InvalidObject, Policy,
     digest::ContentHash,
-    name::is_identity,
-    policy::holds_in,
+    name::is_valid_identity_name,
+    policy::applies_in,
     rule_text::{self, RuleLine},
 };
 use crate::{Str, Tenancy, acl::Rules};
@@ -18,13 +18,13 @@ pub struct Template {
     pub id: &'static str,
     pub description: &'static str,
     /// Kind of the `name` variable, or `None` if the template takes no variables.
-    named: Option<Named>,
+    named: Option<VariableKind>,
     rules: &'static [RuleLine],
 }
 
 /// The kind of object that a template's `name` variable refers to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Named {
+enum VariableKind {
     Service,
     Node,
     /// Not restricted to the identity name syntax.
@@ -35,7 +35,7 @@ const SERVICE: &str = "builtin/service";
 const NODE: &str = "builtin/node";
 
 const fn read(resource: &'static str) -> RuleLine {
-    RuleLine::of(resource, "", "read")
+    RuleLine::labeled(resource, "", "read")
 }
 
 /// All built-in templates, sorted by name.
@@ -44,12 +44,12 @@ pub const TEMPLATES: &[Template] = &[
         name: "builtin/api-gateway",
         id: "00000000-0000-0000-0000-000000000008",
         description: "Allows an API gateway to register itself and discover services.",
-        named: Some(Named::Gateway),
+        named: Some(VariableKind::Gateway),
         rules: &[
-            RuleLine::whole("mesh", "read"),
+            RuleLine::unlabeled("mesh", "read"),
             read("node_prefix"),
             read("service_prefix"),
-            RuleLine::of("service", "{name}", "write"),
+            RuleLine::labeled("service", "{name}", "write"),
         ],
     },
     Template {
@@ -63,8 +63,8 @@ pub const TEMPLATES: &[Template] = &[
         name: NODE,
         id: "00000000-0000-0000-0000-000000000004",
         description: "Allows an agent to register its node and read the services on it.",
-        named: Some(Named::Node),
-        rules: &[RuleLine::of("node", "{name}", "write"), read("service_prefix")],
+        named: Some(VariableKind::Node),
+        rules: &[RuleLine::labeled("node", "{name}", "write"), read("service_prefix")],
     },
     Template {
         name: "builtin/nomad-client",
@@ -74,7 +74,7 @@ pub const TEMPLATES: &[Template] = &[
         rules: &[
             read("agent_prefix"),
             read("node_prefix"),
-            RuleLine::of("service_prefix", "", "write"),
+            RuleLine::labeled("service_prefix", "", "write"),
             read("key_prefix"),
         ],
     },
@@ -84,20 +84,20 @@ pub const TEMPLATES: &[Template] = &[
         description: "Allows a Nomad server to register itself and create tokens for its jobs.",
         named: None,
         rules: &[
-            RuleLine::whole("acl", "write"),
+            RuleLine::unlabeled("acl", "write"),
             read("agent_prefix"),
             read("node_prefix"),
-            RuleLine::of("service_prefix", "", "write"),
+            RuleLine::labeled("service_prefix", "", "write"),
         ],
     },
     Template {
         name: SERVICE,
         id: "00000000-0000-0000-0000-000000000003",
         description: "Allows a service and its sidecar proxy to register and to discover other services.",
-        named: Some(Named::Service),
+        named: Some(VariableKind::Service),
         rules: &[
-            RuleLine::of("service", "{name}", "write"),
-            RuleLine::of("service", "{name}-sidecar-proxy", "write"),
+            RuleLine::labeled("service", "{name}", "write"),
+            RuleLine::labeled("service", "{name}-sidecar-proxy", "write"),
             read("service_prefix"),
             read("node_prefix"),
         ],
@@ -126,23 +126,23 @@ impl Template {
     }
 
     fn check(&self, variables: Option<&TemplateVariables>) -> Result<(), String> {
-        let Some(named) = self.named else { return Ok(()) };
+        let Some(variable_kind) = self.named else { return Ok(()) };
         let Some(TemplateVariables { name }) = variables else {
             return Err("it needs the variable \"name\"".to_owned());
         };
-        let noun = match named {
-            Named::Service => "service",
-            Named::Node => "node",
+        let kind = match variable_kind {
+            VariableKind::Service => "service",
+            VariableKind::Node => "node",
             // These characters would break out of the quoted label in the rules.
-            Named::Gateway if name.is_empty() || name.contains(['"', '\\', '$', '\n']) => {
+            VariableKind::Gateway if name.is_empty() || name.contains(['"', '\\', '$', '\n']) => {
                 return Err(format!("{name:?} is not a valid gateway name"));
             }
-            Named::Gateway => return Ok(()),
+            VariableKind::Gateway => return Ok(()),
         };
-        match is_identity(name) {
+        match is_valid_identity_name(name) {
             true => Ok(()),
             false => Err(format!(
-                "{noun} identity {name:?} has an invalid name. Only lowercase alphanumeric characters, '-' and '_' are allowed"
+                "{kind} identity {name:?} has an invalid name. Only lowercase alphanumeric characters, '-' and '_' are allowed"
             )),
         }
     }
@@ -181,15 +181,15 @@ impl TemplatedPolicy {
         }
     }
 
-    pub(super) fn of_service(name: &str) -> Self {
+    pub(super) fn for_service(name: &str) -> Self {
         Self::new(SERVICE, Some(name))
     }
 
-    pub(super) fn of_node(name: &str) -> Self {
+    pub(super) fn for_node(name: &str) -> Self {
         Self::new(NODE, Some(name))
     }
 
-    pub(super) fn is_of_node(&self) -> bool {
+    pub(super) fn is_node_template(&self) -> bool {
         &*self.template_name == NODE
     }
 
@@ -198,7 +198,7 @@ impl TemplatedPolicy {
         let name = &self.template_name;
         let Some(template) = Template::named(name) else {
             let text = format!("no such ACL templated policy with Name {name:?}");
-            return InvalidObject::because(text);
+            return InvalidObject::err(text);
         };
         template.check(self.template_variables.as_ref()).map_err(|reason| {
             InvalidObject(format!("validation error for templated policy {name:?}: {reason}"))
@@ -206,8 +206,8 @@ impl TemplatedPolicy {
     }
 
     /// Returns `true` if the policy applies in `datacenter`.
-    pub fn holds_in(&self, datacenter: &str) -> bool {
-        holds_in(&self.datacenters, datacenter)
+    pub fn applies_in(&self, datacenter: &str) -> bool {
+        applies_in(&self.datacenters, datacenter)
     }
 
     /// Renders the rules. Empty if the template is unknown, such as one added by a later release.
@@ -217,22 +217,22 @@ impl TemplatedPolicy {
 
     /// Renders the rules that are valid in `tenancy`. Agent and prepared query rules exist only in
     /// the default namespace.
-    fn rules_in(&self, place: &Tenancy) -> String {
+    fn rules_in(&self, tenancy: &Tenancy) -> String {
         let name = self.template_variables.as_ref().map_or("", |variables| &*variables.name);
         let rules = Template::named(&self.template_name).map_or(&[][..], |template| template.rules);
-        if *place == Tenancy::default() {
+        if *tenancy == Tenancy::default() {
             return rule_text::write(rules, name);
         }
         let texts = rules.iter().map(|rule| rule_text::write(&[*rule], name));
-        texts.filter(|text| Rules::parse_in(text, place).is_ok()).collect()
+        texts.filter(|text| Rules::parse_in(text, tenancy).is_ok()).collect()
     }
 
     /// Returns the equivalent synthetic policy.
-    pub fn policy(&self, place: &Tenancy) -> Policy {
-        let rules = self.rules_in(place);
+    pub fn policy(&self, tenancy: &Tenancy) -> Policy {
+        let rules = self.rules_in(tenancy);
         let datacenters = self.datacenters.iter().map(|name| &**name);
         let texts = [&*self.template_name, &rules].into_iter().chain(datacenters);
-        let id = ContentHash::of(texts).to_hex();
+        let id = ContentHash::compute(texts).to_hex();
         let description =
             format!("synthetic policy generated from templated policy: {}", self.template_name);
         Policy {
@@ -241,9 +241,9 @@ impl TemplatedPolicy {
             description: description.into(),
             rules: rules.into(),
             datacenters: self.datacenters.clone(),
-            ..Policy::new(place)
+            ..Policy::new(tenancy)
         }
-        .sealed()
+        .with_hash()
     }
 }
 
@@ -253,22 +253,22 @@ mod tests {
 
     #[test]
     fn service_template_grants_write_on_service_and_sidecar() {
-        let rules = TemplatedPolicy::of_service("web").rules();
+        let rules = TemplatedPolicy::for_service("web").rules();
         let expected = "\nservice \"web\" {\n\tpolicy = \"write\"\n}\nservice \"web-sidecar-proxy\" {\n\tpolicy = \"write\"\n}\nservice_prefix \"\" {\n\tpolicy = \"read\"\n}\nnode_prefix \"\" {\n\tpolicy = \"read\"\n}";
         assert_eq!(rules, expected);
     }
 
     #[test]
     fn rejects_invalid_variables() {
-        let refused = |name, variable| {
+        let error = |name, variable| {
             TemplatedPolicy::new(name, variable).validate().unwrap_err().to_string()
         };
-        assert!(refused("builtin/nope", None).contains("no such ACL templated policy"));
-        assert!(refused(SERVICE, None).contains("needs the variable"));
-        assert!(refused(SERVICE, Some("")).contains("service identity \"\" has an invalid name"));
-        assert!(refused(NODE, Some("N1")).contains("node identity \"N1\""));
+        assert!(error("builtin/nope", None).contains("no such ACL templated policy"));
+        assert!(error(SERVICE, None).contains("needs the variable"));
+        assert!(error(SERVICE, Some("")).contains("service identity \"\" has an invalid name"));
+        assert!(error(NODE, Some("N1")).contains("node identity \"N1\""));
         let escape = "x\" { policy = \"write\" } acl = \"write";
-        assert!(refused("builtin/api-gateway", Some(escape)).contains("not a valid gateway name"));
+        assert!(error("builtin/api-gateway", Some(escape)).contains("not a valid gateway name"));
         for (name, variable) in [("builtin/dns", Some("kept")), ("builtin/dns", None)] {
             assert_eq!(TemplatedPolicy::new(name, variable).validate(), Ok(()));
         }
@@ -282,11 +282,11 @@ mod tests {
             assert!(!policy.rules.is_empty());
             assert!(Rules::parse_in(&policy.rules, &team).is_ok(), "{}", template.name);
         }
-        let of = |datacenter: &str| {
+        let id_for = |datacenter: &str| {
             let datacenters = vec![datacenter.into()];
-            TemplatedPolicy { datacenters, ..TemplatedPolicy::of_node("n1") }.policy(&team).id
+            TemplatedPolicy { datacenters, ..TemplatedPolicy::for_node("n1") }.policy(&team).id
         };
-        assert_ne!(of("dc1"), of("dc2"));
+        assert_ne!(id_for("dc1"), id_for("dc2"));
     }
 
     #[test]

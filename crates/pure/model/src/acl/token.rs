@@ -4,7 +4,8 @@ use serde::{Deserialize, Serialize};
 use syntax::duration::GoDuration;
 
 use super::{
-    Grants, InvalidObject, Link, RESERVED_IDS, digest::ContentHash, grants::Holder, name::is_uuid,
+    Grants, InvalidObject, Link, RESERVED_ID_PREFIX, digest::ContentHash, grants::GrantOwner,
+    name::is_uuid,
 };
 use crate::{Secret, Str, Tenancy, Timestamp, tenancy::default_name};
 
@@ -12,7 +13,7 @@ use crate::{Secret, Str, Tenancy, Timestamp, tenancy::default_name};
 pub const REDACTED: &str = "<hidden>";
 
 /// Minimum token TTL.
-pub const SHORTEST_TOKEN_TTL: GoDuration = GoDuration::from_secs(60);
+pub const MIN_TOKEN_TTL: GoDuration = GoDuration::from_secs(60);
 
 /// Maximum length of a token's name, in characters.
 pub const MAX_TOKEN_NAME: usize = 256;
@@ -61,7 +62,7 @@ pub struct Token {
 
 impl Token {
     /// Creates a token with no permissions.
-    pub fn new(place: &Tenancy, accessor_id: Str, secret_id: Secret<String>) -> Self {
+    pub fn new(tenancy: &Tenancy, accessor_id: Str, secret_id: Secret<String>) -> Self {
         Self {
             accessor_id,
             secret_id,
@@ -74,39 +75,39 @@ impl Token {
             expiration_time: None,
             create_time: Timestamp::default(),
             hash: ContentHash::default(),
-            partition: place.partition.clone(),
-            namespace: place.namespace.clone(),
+            partition: tenancy.partition.clone(),
+            namespace: tenancy.namespace.clone(),
             create_index: 0,
             modify_index: 0,
         }
     }
 
     pub fn is_expired(&self, now: Timestamp) -> bool {
-        self.expiration_time.is_some_and(|end| end <= now)
+        self.expiration_time.is_some_and(|expiration| expiration <= now)
     }
 
     /// Returns the owner kind used when validating the token's grants.
-    pub const fn holder(&self) -> Holder {
-        if self.local { Holder::LocalToken } else { Holder::Token }
+    pub const fn owner_kind(&self) -> GrantOwner {
+        if self.local { GrantOwner::LocalToken } else { GrantOwner::Token }
     }
 
     /// Validates everything except the links, and merges duplicate grants.
     pub fn normalised(mut self) -> Result<Self, InvalidObject> {
         if self.name.chars().count() > MAX_TOKEN_NAME {
             let text = format!("Invalid Token: Name is longer than {MAX_TOKEN_NAME} characters");
-            return InvalidObject::because(text);
+            return InvalidObject::err(text);
         }
         self.grants.check_namespace(&self.namespace)?;
-        self.grants = std::mem::take(&mut self.grants).normalised(self.holder())?;
+        self.grants = std::mem::take(&mut self.grants).normalised(self.owner_kind())?;
         Ok(self)
     }
 
     /// Validates a caller-supplied ID for a new token. `field` names it in the error.
     pub fn check_id(field: &str, id: &str) -> Result<(), InvalidObject> {
         let invalid =
-            |reason: &str| InvalidObject::because(format!("Invalid Token: {field} - {reason}"));
-        if id.starts_with(RESERVED_IDS) {
-            return invalid(&format!("UUIDs with the prefix {RESERVED_IDS:?} are reserved"));
+            |reason: &str| InvalidObject::err(format!("Invalid Token: {field} - {reason}"));
+        if id.starts_with(RESERVED_ID_PREFIX) {
+            return invalid(&format!("UUIDs with the prefix {RESERVED_ID_PREFIX:?} are reserved"));
         }
         if is_uuid(id) { Ok(()) } else { invalid("not a valid UUID") }
     }
@@ -115,27 +116,31 @@ impl Token {
     /// absolute `time`.
     ///
     /// # Errors
-    /// Fails if both are given, or the lifetime is shorter than [`SHORTEST_TOKEN_TTL`].
-    pub fn expiring(mut self, ttl: i64, time: Option<Timestamp>) -> Result<Self, InvalidObject> {
+    /// Fails if both are given, or the lifetime is shorter than [`MIN_TOKEN_TTL`].
+    pub fn with_expiration(
+        mut self,
+        ttl: i64,
+        time: Option<Timestamp>,
+    ) -> Result<Self, InvalidObject> {
         let ttl = GoDuration(ttl);
         if ttl < GoDuration::ZERO {
-            return InvalidObject::because(format!("Token Expiration TTL '{ttl}' should be > 0"));
+            return InvalidObject::err(format!("Token Expiration TTL '{ttl}' should be > 0"));
         }
         let by_ttl =
             (ttl != GoDuration::ZERO).then(|| Timestamp(self.create_time.0.saturating_add(ttl.0)));
         if by_ttl.is_some() && time.is_some() {
             let text = "Token Expiration TTL and Expiration Time cannot both be set";
-            return InvalidObject::because(text);
+            return InvalidObject::err(text);
         }
         self.expiration_time = by_ttl.or(time);
-        let Some(end) = self.expiration_time else { return Ok(self) };
-        if end < self.create_time {
-            return InvalidObject::because("ExpirationTime cannot be before CreateTime");
+        let Some(expiration) = self.expiration_time else { return Ok(self) };
+        if expiration < self.create_time {
+            return InvalidObject::err("ExpirationTime cannot be before CreateTime");
         }
-        let left = GoDuration(end.0.saturating_sub(self.create_time.0));
-        if left < SHORTEST_TOKEN_TTL {
-            return InvalidObject::because(format!(
-                "ExpirationTime cannot be less than {SHORTEST_TOKEN_TTL} in the future (was {left})"
+        let lifetime = GoDuration(expiration.0.saturating_sub(self.create_time.0));
+        if lifetime < MIN_TOKEN_TTL {
+            return InvalidObject::err(format!(
+                "ExpirationTime cannot be less than {MIN_TOKEN_TTL} in the future (was {lifetime})"
             ));
         }
         Ok(self)
@@ -149,13 +154,13 @@ impl Token {
 
     /// Recomputes the content hash, which does not cover the secret.
     #[must_use]
-    pub fn sealed(mut self) -> Self {
+    pub fn with_hash(mut self) -> Self {
         let roles = self.roles.iter().flat_map(|role| ["role", &*role.id]);
         let local = if self.local { "local" } else { "global" };
         // Hash the name only if set, so that replaying an older log yields the same hashes.
         let name = (!self.name.is_empty()).then_some(["name", &*self.name]);
-        let texts = [&*self.description, local].into_iter().chain(name.into_iter().flatten());
-        self.hash = ContentHash::of(texts.chain(roles).chain(self.grants.texts()));
+        let inputs = [&*self.description, local].into_iter().chain(name.into_iter().flatten());
+        self.hash = ContentHash::compute(inputs.chain(roles).chain(self.grants.hash_inputs()));
         self
     }
 }
@@ -182,28 +187,28 @@ mod tests {
     /// acl/A-27
     #[test]
     fn rejects_redaction_placeholder_as_secret_id() {
-        let refused = Token::check_id("SecretID", REDACTED).unwrap_err().to_string();
-        assert_eq!(refused, "Invalid Token: SecretID - not a valid UUID");
+        let error = Token::check_id("SecretID", REDACTED).unwrap_err().to_string();
+        assert_eq!(error, "Invalid Token: SecretID - not a valid UUID");
     }
 
     #[test]
     fn expires_by_ttl_or_expiration_time() {
         let minutes = |minutes: i64| GoDuration::from_secs(60 * minutes).0;
-        let ended = token().expiring(minutes(2), None).unwrap();
-        assert!(!ended.is_expired(Timestamp::from_millis(120_999)));
-        assert!(ended.is_expired(Timestamp::from_millis(121_000)));
-        assert!(!token().expiring(0, None).unwrap().is_expired(Timestamp(i64::MAX)));
-        let refused = |ttl, time| token().expiring(ttl, time).unwrap_err().to_string();
+        let expiring = token().with_expiration(minutes(2), None).unwrap();
+        assert!(!expiring.is_expired(Timestamp::from_millis(120_999)));
+        assert!(expiring.is_expired(Timestamp::from_millis(121_000)));
+        assert!(!token().with_expiration(0, None).unwrap().is_expired(Timestamp(i64::MAX)));
+        let error = |ttl, time| token().with_expiration(ttl, time).unwrap_err().to_string();
         assert_eq!(
-            refused(GoDuration::from_secs(5).0, None),
+            error(GoDuration::from_secs(5).0, None),
             "ExpirationTime cannot be less than 1m0s in the future (was 5s)"
         );
         assert_eq!(
-            refused(GoDuration::from_secs(-5).0, None),
+            error(GoDuration::from_secs(-5).0, None),
             "Token Expiration TTL '-5s' should be > 0"
         );
         let later = Some(Timestamp::from_millis(1_000_000));
-        assert!(refused(minutes(2), later).contains("cannot both be set"));
-        assert!(refused(0, Some(Timestamp(5))).contains("before CreateTime"));
+        assert!(error(minutes(2), later).contains("cannot both be set"));
+        assert!(error(0, Some(Timestamp(5))).contains("before CreateTime"));
     }
 }

@@ -103,7 +103,7 @@ pub struct AgentConnect {
 impl AgentService {
     /// Builds the agent's view of `row`, without a content hash.
     pub fn new(row: &NodeService, datacenter: &Str) -> Self {
-        let proxied = &*row.kind == CONNECT_PROXY || is_gateway(&row.kind);
+        let has_proxy = &*row.kind == CONNECT_PROXY || is_gateway(&row.kind);
         Self {
             kind: row.kind.clone(),
             id: row.id.clone(),
@@ -118,7 +118,7 @@ impl AgentService {
             weights: Weights { passing: row.weights.passing.max(1), ..row.weights },
             enable_tag_override: row.enable_tag_override,
             content_hash: "".into(),
-            proxy: proxied.then(|| AgentProxy::from(&row.proxy)),
+            proxy: has_proxy.then(|| AgentProxy::from(&row.proxy)),
             connect: row.connect.native.then_some(AgentConnect { native: true }),
             namespace: row.namespace.clone(),
             partition: row.partition.clone(),
@@ -128,7 +128,7 @@ impl AgentService {
     }
 
     /// Sets the content hash, as returned by `/v1/agent/service/:id`.
-    pub fn hashed(mut self) -> Self {
+    pub fn with_content_hash(mut self) -> Self {
         self.content_hash = format!("{:x}", content_hash(&self)).into();
         self
     }
@@ -142,7 +142,7 @@ mod tests {
 
     use super::*;
 
-    fn shown(body: Value) -> AgentService {
+    fn agent_service(body: Value) -> AgentService {
         AgentService::new(&ServiceDefinition::decode(&body).unwrap().instance(), &"dc1".into())
     }
 
@@ -158,7 +158,7 @@ mod tests {
     #[test]
     fn json_matches_consul() {
         let expected = r#"{"ID":"backend-1","Service":"backend-service","Tags":["v1","primary"],"Meta":{"version":"1.2.3"},"Port":9001,"Address":"127.0.0.1","TaggedAddresses":{"lan_ipv4":{"Address":"127.0.0.1","Port":9001},"wan_ipv4":{"Address":"127.0.0.1","Port":9001}},"Weights":{"Passing":1,"Warning":1},"EnableTagOverride":false,"Datacenter":"dc1"}"#;
-        let service = shown(backend());
+        let service = agent_service(backend());
         let text = serde_json::to_string(&service).unwrap();
         assert_eq!(text, expected);
         assert_eq!(serde_json::from_str::<AgentService>(&text).unwrap(), service);
@@ -166,14 +166,15 @@ mod tests {
 
     #[test]
     fn serializes_empty_tags_and_meta() {
-        let json = serde_json::to_value(shown(json!({"Name": "db", "Port": 5432}))).unwrap();
+        let json =
+            serde_json::to_value(agent_service(json!({"Name": "db", "Port": 5432}))).unwrap();
         assert_eq!((&json["Tags"], &json["Meta"]), (&json!([]), &json!({})));
         assert_eq!(json.get("Proxy"), None);
     }
 
     #[test]
     fn locality_serializes_both_keys() {
-        let service = shown(json!({"Name": "db", "Locality": {"Region": "r"}}));
+        let service = agent_service(json!({"Name": "db", "Locality": {"Region": "r"}}));
         let json = serde_json::to_value(&service).unwrap();
         assert_eq!(json["Locality"], json!({"Region": "r", "Zone": ""}));
     }
@@ -182,29 +183,32 @@ mod tests {
     fn sidecar_json_matches_consul() {
         let mut sidecar = ServiceDefinition::decode(&backend()).unwrap().sidecar().unwrap();
         sidecar.port = 21000;
-        let shown = AgentService::new(&sidecar.instance(), &"dc1".into());
+        let agent_service = AgentService::new(&sidecar.instance(), &"dc1".into());
         let expected = json!({
             "DestinationServiceName": "backend-service", "DestinationServiceID": "backend-1",
             "LocalServiceAddress": "127.0.0.1", "LocalServicePort": 9001, "MeshGateway": {}, "Expose": {},
         });
-        assert_eq!(serde_json::to_value(&shown).unwrap()["Proxy"], expected);
-        assert_eq!(&*shown.hashed().content_hash, "22c9501a16ba5a1c");
+        assert_eq!(serde_json::to_value(&agent_service).unwrap()["Proxy"], expected);
+        assert_eq!(&*agent_service.with_content_hash().content_hash, "22c9501a16ba5a1c");
     }
 
     #[test]
     fn content_hashes_match_consul() {
-        assert_eq!(&*shown(backend()).hashed().content_hash, "eeac2337e1e8ca21");
+        assert_eq!(&*agent_service(backend()).with_content_hash().content_hash, "eeac2337e1e8ca21");
         let foo = json!({"Name": "foo", "Tags": ["bar", "baz"], "Port": 8000});
-        assert_eq!(&*shown(foo).hashed().content_hash, "3e352f348d44f7eb");
+        assert_eq!(&*agent_service(foo).with_content_hash().content_hash, "3e352f348d44f7eb");
         let mut proxy = json!({
             "Kind": "connect-proxy", "Name": "p", "Port": 21000, "Locality": {"Region": "r"},
             "Proxy": {"DestinationServiceName": "web", "Mode": "transparent"},
         });
-        assert_eq!(&*shown(proxy.clone()).hashed().content_hash, "ed1922aef6428276");
+        assert_eq!(
+            &*agent_service(proxy.clone()).with_content_hash().content_hash,
+            "ed1922aef6428276"
+        );
         let capture = json!({"OutboundListenerPort": 808, "DialedDirectly": true});
         proxy["Proxy"]["TransparentProxy"] = capture;
         proxy["Proxy"]["AccessLogs"] =
             json!({"Enabled": true, "Type": "file", "Path": "/l", "TextFormat": "t"});
-        assert_eq!(&*shown(proxy).hashed().content_hash, "2097f0981e8e6708");
+        assert_eq!(&*agent_service(proxy).with_content_hash().content_hash, "2097f0981e8e6708");
     }
 }

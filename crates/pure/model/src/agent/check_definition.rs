@@ -101,7 +101,7 @@ impl CheckDefinition {
         fields.ignore(&["ProxyHTTP", "ProxyGRPC"]);
         let h2ping = fields.text("H2PING");
         Self {
-            id: first(fields.text("ID"), || fields.text("CheckID")),
+            id: non_empty_or(fields.text("ID"), || fields.text("CheckID")),
             name: fields.text("Name"),
             status: fields.text("Status"),
             notes: fields.text("Notes"),
@@ -143,9 +143,9 @@ impl CheckDefinition {
     }
 }
 
-fn first(given: Str, other: impl FnOnce() -> Str) -> Str {
-    let other = other();
-    if given.is_empty() { other } else { given }
+fn non_empty_or(value: Str, fallback: impl FnOnce() -> Str) -> Str {
+    let fallback = fallback();
+    if value.is_empty() { fallback } else { value }
 }
 
 fn read_script(fields: &mut Fields<'_, '_>) -> Vec<Str> {

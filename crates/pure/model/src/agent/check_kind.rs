@@ -58,7 +58,7 @@ impl fmt::Display for CheckKind {
 /// Conflicting or missing fields in a check definition. The messages match those that Consul
 /// appends to `Invalid check: `.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum CheckInvalid {
+pub enum InvalidCheck {
     #[error("Interval and TTL cannot both be specified")]
     IntervalAndTtl,
     #[error("Interval must be > 0 for Script, HTTP, H2PING, TCP, UDP or OSService checks")]
@@ -78,22 +78,22 @@ pub enum CheckInvalid {
 impl CheckDefinition {
     /// Derives the check type from the fields. Returns `None` if they define no check.
     pub fn kind(&self) -> Option<CheckKind> {
-        let runs = self.interval > GoDuration::ZERO;
+        let has_interval = self.interval > GoDuration::ZERO;
         let script = !self.script_args.is_empty();
         // If several targets are set, the first match wins.
         let kinds = [
-            (runs && !self.grpc.is_empty(), CheckKind::Grpc),
-            (runs && !self.http.is_empty(), CheckKind::Http),
+            (has_interval && !self.grpc.is_empty(), CheckKind::Grpc),
+            (has_interval && !self.http.is_empty(), CheckKind::Http),
             (self.ttl > GoDuration::ZERO, CheckKind::Ttl),
-            (runs && !self.tcp.is_empty(), CheckKind::Tcp),
-            (runs && !self.udp.is_empty(), CheckKind::Udp),
+            (has_interval && !self.tcp.is_empty(), CheckKind::Tcp),
+            (has_interval && !self.udp.is_empty(), CheckKind::Udp),
             (self.is_alias(), CheckKind::Alias),
-            (runs && script && !self.docker_container_id.is_empty(), CheckKind::Docker),
+            (has_interval && script && !self.docker_container_id.is_empty(), CheckKind::Docker),
             (script, CheckKind::Script),
-            (runs && !self.h2ping.is_empty(), CheckKind::H2Ping),
-            (runs && !self.os_service.is_empty(), CheckKind::OsService),
+            (has_interval && !self.h2ping.is_empty(), CheckKind::H2Ping),
+            (has_interval && !self.os_service.is_empty(), CheckKind::OsService),
         ];
-        kinds.into_iter().find_map(|(holds, kind)| holds.then_some(kind))
+        kinds.into_iter().find_map(|(matches, kind)| matches.then_some(kind))
     }
 
     /// Returns `true` if the check runs a program, which the operator must explicitly enable.
@@ -105,29 +105,29 @@ impl CheckDefinition {
         !self.alias_node.is_empty() || !self.alias_service.is_empty()
     }
 
-    fn probes(&self) -> bool {
+    fn has_probe_target(&self) -> bool {
         let targets =
             [&self.http, &self.tcp, &self.udp, &self.grpc, &self.h2ping, &self.os_service];
         self.is_script() || targets.iter().any(|target| !target.is_empty())
     }
 
     /// Checks that the fields are consistent, returning the first violation.
-    pub fn validate(&self) -> Result<(), CheckInvalid> {
+    pub fn validate(&self) -> Result<(), InvalidCheck> {
         let has_ttl = self.ttl > GoDuration::ZERO;
         let has_interval = self.interval > GoDuration::ZERO;
         let rules = [
-            (has_interval && has_ttl, CheckInvalid::IntervalAndTtl),
-            (self.probes() && !has_interval, CheckInvalid::NoInterval),
-            (self.probes() && self.is_alias(), CheckInvalid::AliasWithProbe),
-            (self.is_alias() && has_ttl, CheckInvalid::AliasWithTtl),
-            (!self.probes() && !self.is_alias() && !has_ttl, CheckInvalid::NoTtl),
-            (self.output_max_size < 0, CheckInvalid::OutputMaxSize),
+            (has_interval && has_ttl, InvalidCheck::IntervalAndTtl),
+            (self.has_probe_target() && !has_interval, InvalidCheck::NoInterval),
+            (self.has_probe_target() && self.is_alias(), InvalidCheck::AliasWithProbe),
+            (self.is_alias() && has_ttl, InvalidCheck::AliasWithTtl),
+            (!self.has_probe_target() && !self.is_alias() && !has_ttl, InvalidCheck::NoTtl),
+            (self.output_max_size < 0, InvalidCheck::OutputMaxSize),
             (
                 self.failures_before_warning > self.failures_before_critical,
-                CheckInvalid::Thresholds,
+                InvalidCheck::Thresholds,
             ),
         ];
-        rules.into_iter().find_map(|(broken, rule)| broken.then_some(rule)).map_or(Ok(()), Err)
+        rules.into_iter().find_map(|(violated, rule)| violated.then_some(rule)).map_or(Ok(()), Err)
     }
 }
 
@@ -170,22 +170,22 @@ mod tests {
     fn rejects_inconsistent_fields() {
         let cases = [
             (json!({"TTL": "1s"}), None),
-            (json!({"TTL": "1s", "Interval": "1s"}), Some(CheckInvalid::IntervalAndTtl)),
-            (json!({"HTTP": "http://x"}), Some(CheckInvalid::NoInterval)),
+            (json!({"TTL": "1s", "Interval": "1s"}), Some(InvalidCheck::IntervalAndTtl)),
+            (json!({"HTTP": "http://x"}), Some(InvalidCheck::NoInterval)),
             (
                 json!({"TCP": "x:1", "Interval": "1s", "AliasService": "a"}),
-                Some(CheckInvalid::AliasWithProbe),
+                Some(InvalidCheck::AliasWithProbe),
             ),
-            (json!({"AliasService": "a", "TTL": "1s"}), Some(CheckInvalid::AliasWithTtl)),
-            (json!({"Name": "nothing"}), Some(CheckInvalid::NoTtl)),
-            (json!({"TTL": "1s", "OutputMaxSize": -1}), Some(CheckInvalid::OutputMaxSize)),
+            (json!({"AliasService": "a", "TTL": "1s"}), Some(InvalidCheck::AliasWithTtl)),
+            (json!({"Name": "nothing"}), Some(InvalidCheck::NoTtl)),
+            (json!({"TTL": "1s", "OutputMaxSize": -1}), Some(InvalidCheck::OutputMaxSize)),
             (
                 json!({"TTL": "1s", "FailuresBeforeWarning": 3, "FailuresBeforeCritical": 2}),
-                Some(CheckInvalid::Thresholds),
+                Some(InvalidCheck::Thresholds),
             ),
         ];
-        for (json, broken) in cases {
-            assert_eq!(check(json.clone()).validate().err(), broken, "{json}");
+        for (json, violated) in cases {
+            assert_eq!(check(json.clone()).validate().err(), violated, "{json}");
         }
     }
 }

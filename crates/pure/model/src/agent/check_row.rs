@@ -2,7 +2,7 @@
 
 use syntax::duration::GoDuration;
 
-use super::{CheckDefinition, CheckInvalid, RowId};
+use super::{CheckDefinition, InvalidCheck, ScopedId};
 use crate::{
     CheckStatus, HealthCheck, NodeService, Str,
     catalog::ReservedCheckId,
@@ -20,7 +20,7 @@ pub enum CheckRegistrationError {
     BadStatus,
     /// The fields are inconsistent.
     #[error("Invalid check: {0}")]
-    Invalid(#[from] CheckInvalid),
+    Invalid(#[from] InvalidCheck),
     /// The ID is reserved for the agent.
     #[error("Invalid check: {0}")]
     Reserved(ReservedCheckId),
@@ -39,7 +39,7 @@ impl CheckDefinition {
             return Err(CheckRegistrationError::BadStatus);
         }
         validate_namespace(&self.namespace)?;
-        if let Some(reserved) = ReservedCheckId::of(&self.row_id().id) {
+        if let Some(reserved) = ReservedCheckId::detect(&self.row_id().id) {
             return Err(CheckRegistrationError::Reserved(reserved));
         }
         Ok(self.validate()?)
@@ -52,17 +52,18 @@ impl CheckDefinition {
 
     /// Returns the ID of a standalone check, which defaults to its name. Node checks always belong
     /// to the default namespace.
-    pub fn row_id(&self) -> RowId {
+    pub fn row_id(&self) -> ScopedId {
         let id = if self.id.is_empty() { &self.name } else { &self.id };
-        let of_node = self.service_id.is_empty();
-        let namespace = if of_node { tenancy::default_name() } else { or_default(&self.namespace) };
-        RowId { namespace, id: id.clone() }
+        let is_node_check = self.service_id.is_empty();
+        let namespace =
+            if is_node_check { tenancy::default_name() } else { or_default(&self.namespace) };
+        ScopedId { namespace, id: id.clone() }
     }
 
     /// Returns the ID of the instance that a standalone check belongs to. The ID is empty for a
     /// node check.
-    pub fn service_row_id(&self) -> RowId {
-        RowId { namespace: self.row_id().namespace, id: self.service_id.clone() }
+    pub fn service_row_id(&self) -> ScopedId {
+        ScopedId { namespace: self.row_id().namespace, id: self.service_id.clone() }
     }
 
     /// Builds the row of a standalone check. `service` is the instance it belongs to, if any.
@@ -78,7 +79,7 @@ impl CheckDefinition {
 
     /// Builds the row of a check embedded in `service`. `number` is its 1-based position if there
     /// are several.
-    pub(super) fn row_of_service(
+    pub(super) fn embedded_row(
         &self,
         node: &str,
         service: &NodeService,
@@ -95,8 +96,8 @@ impl CheckDefinition {
         } else {
             self.name.clone()
         };
-        row.interval = unless_zero(self.interval);
-        row.timeout = unless_zero(self.timeout);
+        row.interval = format_nonzero(self.interval);
+        row.timeout = format_nonzero(self.timeout);
         row
     }
 
@@ -130,15 +131,15 @@ pub(super) fn validate_namespace(name: &Str) -> Result<(), InvalidTenancyName> {
     Namespace { name: name.clone(), ..Namespace::builtin(tenancy::DEFAULT) }.validate()
 }
 
-fn unless_zero(span: GoDuration) -> Str {
-    if span == GoDuration::ZERO { "".into() } else { span.to_string().into() }
+fn format_nonzero(duration: GoDuration) -> Str {
+    if duration == GoDuration::ZERO { "".into() } else { duration.to_string().into() }
 }
 
 #[cfg(test)]
 mod tests {
     use serde_json::json;
 
-    use crate::agent::{CheckDefinition, RowId};
+    use crate::agent::{CheckDefinition, ScopedId};
 
     #[test]
     fn registration_requires_name_and_valid_status() {
@@ -162,15 +163,15 @@ mod tests {
     #[test]
     fn node_checks_use_default_namespace() {
         let check = |json| CheckDefinition::decode(&json).unwrap();
-        let of_node = check(json!({"Name": "mem", "TTL": "1s", "Namespace": "team"}));
-        assert_eq!(of_node.row_id(), RowId::plain("mem"));
-        assert_eq!(&*of_node.row("n1", None).namespace, "default");
-        let of_service =
+        let node_check = check(json!({"Name": "mem", "TTL": "1s", "Namespace": "team"}));
+        assert_eq!(node_check.row_id(), ScopedId::in_default_namespace("mem"));
+        assert_eq!(&*node_check.row("n1", None).namespace, "default");
+        let service_check =
             check(json!({"Name": "c", "TTL": "1s", "Namespace": "team", "ServiceID": "web"}));
-        assert_eq!(of_service.row_id(), RowId::new("team", "c"));
-        assert_eq!(of_service.service_row_id(), RowId::new("team", "web"));
-        let impossible = check(json!({"Name": "c", "TTL": "1s", "Namespace": "a/b"}));
-        let text = impossible.validate_registration().unwrap_err().to_string();
+        assert_eq!(service_check.row_id(), ScopedId::new("team", "c"));
+        assert_eq!(service_check.service_row_id(), ScopedId::new("team", "web"));
+        let invalid = check(json!({"Name": "c", "TTL": "1s", "Namespace": "a/b"}));
+        let text = invalid.validate_registration().unwrap_err().to_string();
         assert!(text.starts_with("Invalid check: invalid namespace name \"a/b\""), "{text}");
     }
 }

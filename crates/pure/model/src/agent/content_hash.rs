@@ -9,13 +9,13 @@ use crate::{
         AccessLogs, Expose, ExposePath, MeshGatewayMode, ServiceAddress, ServicePort,
         TransparentProxy, Weights,
     },
-    struct_hash::{Struct, flag, list, map, nil, number, object, text},
+    struct_hash::{StructHash, flag, list, map, nil, number, object, text},
 };
 
 /// Hashes every field except `ContentHash`, the tenancy and the datacenter.
 pub fn content_hash(service: &AgentService) -> u64 {
     let connect = service.connect.map(|connect| native(connect.native));
-    let fields = Struct::named("AgentService")
+    let fields = StructHash::named("AgentService")
         .field("Kind", text(&service.kind))
         .field("ID", text(&service.id))
         .field("Service", text(&service.service))
@@ -41,7 +41,7 @@ pub fn content_hash(service: &AgentService) -> u64 {
 }
 
 fn named_port(entry: &ServicePort) -> u64 {
-    Struct::named("ServicePort")
+    StructHash::named("ServicePort")
         .field("Name", text(&entry.name))
         .field("Port", number(entry.port.into()))
         .field("Default", flag(entry.default))
@@ -50,7 +50,7 @@ fn named_port(entry: &ServicePort) -> u64 {
 
 fn addresses(addresses: &BTreeMap<Str, ServiceAddress>) -> u64 {
     map(addresses.iter().map(|(tag, address)| {
-        let hash = Struct::named("ServiceAddress")
+        let hash = StructHash::named("ServiceAddress")
             .field("Address", text(&address.address))
             .field("Port", number(address.port.into()))
             .hash;
@@ -59,21 +59,21 @@ fn addresses(addresses: &BTreeMap<Str, ServiceAddress>) -> u64 {
 }
 
 fn weights(weights: Weights) -> u64 {
-    Struct::named("AgentWeights")
+    StructHash::named("AgentWeights")
         .field("Passing", number(weights.passing.into()))
         .field("Warning", number(weights.warning.into()))
         .hash
 }
 
 fn native(native: bool) -> u64 {
-    Struct::named("AgentServiceConnect")
+    StructHash::named("AgentServiceConnect")
         .field("Native", flag(native))
         .field("SidecarService", nil())
         .hash
 }
 
 fn proxy(proxy: &AgentProxy) -> u64 {
-    Struct::named("AgentServiceConnectProxyConfig")
+    StructHash::named("AgentServiceConnectProxyConfig")
         .field("EnvoyExtensions", list([]))
         .field("DestinationServiceName", text(&proxy.destination_service_name))
         .field("DestinationServiceID", text(&proxy.destination_service_id))
@@ -95,7 +95,7 @@ fn transparent_proxy(settings: &TransparentProxy) -> u64 {
     if *settings == TransparentProxy::default() {
         return nil();
     }
-    Struct::named("TransparentProxyConfig")
+    StructHash::named("TransparentProxyConfig")
         .field("OutboundListenerPort", number(settings.outbound_listener_port.into()))
         .field("DialedDirectly", flag(settings.dialed_directly))
         .hash
@@ -105,7 +105,7 @@ fn access_logs(logs: &AccessLogs) -> u64 {
     if *logs == AccessLogs::default() {
         return nil();
     }
-    Struct::named("AccessLogsConfig")
+    StructHash::named("AccessLogsConfig")
         .field("Enabled", flag(logs.enabled))
         .field("DisableListenerLogs", flag(logs.disable_listener_logs))
         .field("Type", text(&logs.sink))
@@ -116,7 +116,7 @@ fn access_logs(logs: &AccessLogs) -> u64 {
 }
 
 fn upstream(upstream: &AgentUpstream) -> u64 {
-    Struct::named("Upstream")
+    StructHash::named("Upstream")
         .field("DestinationType", text(&upstream.destination_type))
         .field("DestinationPartition", text(&upstream.destination_partition))
         .field("DestinationNamespace", text(&upstream.destination_namespace))
@@ -134,18 +134,18 @@ fn upstream(upstream: &AgentUpstream) -> u64 {
 }
 
 fn mesh_gateway(gateway: &MeshGatewayMode) -> u64 {
-    Struct::named("MeshGatewayConfig").field("Mode", text(&gateway.mode)).hash
+    StructHash::named("MeshGatewayConfig").field("Mode", text(&gateway.mode)).hash
 }
 
 fn expose(expose: &Expose) -> u64 {
-    Struct::named("ExposeConfig")
+    StructHash::named("ExposeConfig")
         .field("Checks", flag(expose.checks))
         .field("Paths", list(expose.paths.iter().map(expose_path)))
         .hash
 }
 
 fn expose_path(path: &ExposePath) -> u64 {
-    Struct::named("ExposePath")
+    StructHash::named("ExposePath")
         .field("ListenerPort", number(path.listener_port.into()))
         .field("Path", text(&path.path))
         .field("LocalPathPort", number(path.local_path_port.into()))

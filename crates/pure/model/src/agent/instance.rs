@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use super::{CheckDefinition, ServiceDefinition, TypedWeights, check_row::or_default};
+use super::{CheckDefinition, RawWeights, ServiceDefinition, check_row::or_default};
 use crate::{
     HealthCheck, NodeService,
     catalog::{ServiceAddress, Weights},
@@ -33,14 +33,14 @@ impl ServiceDefinition {
         row.port = self.port;
         row.ports = self.ports.clone();
         row.socket_path = self.socket_path.clone();
-        row.weights = self.weights.map(in_range).unwrap_or_default();
+        row.weights = self.weights.map(clamp_weights).unwrap_or_default();
         row.enable_tag_override = self.enable_tag_override;
         row.locality = self.locality.clone();
         row.proxy = self.proxy.clone();
         row.connect.native = self.connect.native;
         row.partition = or_default(&self.partition);
         row.namespace = or_default(&self.namespace);
-        tag_own_address(&mut row);
+        add_default_tagged_addresses(&mut row);
         row
     }
 
@@ -58,19 +58,19 @@ pub(super) fn plan_checks(
 ) -> Vec<PlannedCheck> {
     let several = checks.len() > 1;
     let plan = |(index, check): (usize, &CheckDefinition)| PlannedCheck {
-        row: check.row_of_service(node, instance, several.then_some(index + 1)),
+        row: check.embedded_row(node, instance, several.then_some(index + 1)),
         definition: check.clone(),
     };
     checks.iter().enumerate().map(plan).collect()
 }
 
-fn in_range(weights: TypedWeights) -> Weights {
-    let cut = |weight: i64| u16::try_from(weight.max(0)).unwrap_or(u16::MAX);
-    Weights { passing: cut(weights.passing), warning: cut(weights.warning) }
+fn clamp_weights(weights: RawWeights) -> Weights {
+    let clamp = |weight: i64| u16::try_from(weight.max(0)).unwrap_or(u16::MAX);
+    Weights { passing: clamp(weights.passing), warning: clamp(weights.warning) }
 }
 
 /// Adds an IP address to the LAN and WAN tags of its family, unless they are already set.
-fn tag_own_address(row: &mut NodeService) {
+fn add_default_tagged_addresses(row: &mut NodeService) {
     let Ok(ip) = row.address.parse::<IpAddr>() else { return };
     let tags = if ip.to_canonical().is_ipv4() {
         ["lan_ipv4", "wan_ipv4"]
@@ -78,8 +78,8 @@ fn tag_own_address(row: &mut NodeService) {
         ["lan_ipv6", "wan_ipv6"]
     };
     for tag in tags {
-        let own = || ServiceAddress { address: row.address.clone(), port: row.port };
-        row.tagged_addresses.entry(tag.into()).or_insert_with(own);
+        let default_address = || ServiceAddress { address: row.address.clone(), port: row.port };
+        row.tagged_addresses.entry(tag.into()).or_insert_with(default_address);
     }
 }
 

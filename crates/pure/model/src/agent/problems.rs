@@ -5,16 +5,16 @@ use syntax::multierror::format_errors;
 /// A non-empty list of errors. Displays as `N errors occurred:` followed by one line each.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}", format_errors(.0))]
-pub struct Several(Vec<String>);
+pub struct MultiError(Vec<String>);
 
-impl Several {
+impl MultiError {
     /// Returns `Err` with all `problems`, or `Ok` if there are none.
-    pub(super) fn unless_empty(problems: Vec<String>) -> Result<(), Self> {
+    pub(super) fn check(problems: Vec<String>) -> Result<(), Self> {
         if problems.is_empty() { Ok(()) } else { Err(Self(problems)) }
     }
 
     /// Returns the messages in the order they were found.
-    pub fn texts(&self) -> &[String] {
+    pub fn messages(&self) -> &[String] {
         &self.0
     }
 }

@@ -16,16 +16,16 @@ pub(super) fn is_gateway(kind: &str) -> bool {
 /// Returns the validation errors of a `connect-proxy`.
 pub(super) fn proxy_problems(service: &ServiceDefinition) -> Vec<String> {
     let mut problems = Vec::new();
-    let mut say = |text: &str| problems.push(text.to_owned());
+    let mut report = |text: &str| problems.push(text.to_owned());
     match service.proxy.destination_service_name.trim() {
-        "" => say("Proxy.DestinationServiceName must be non-empty for Connect proxy services"),
+        "" => report("Proxy.DestinationServiceName must be non-empty for Connect proxy services"),
         "*" => {
-            say("Proxy.DestinationServiceName must not be a wildcard for Connect proxy services")
+            report("Proxy.DestinationServiceName must not be a wildcard for Connect proxy services")
         }
         _ => {}
     }
     if service.connect.native {
-        say("A Proxy cannot also be Connect Native, only typical services");
+        report("A Proxy cannot also be Connect Native, only typical services");
     }
     problems.extend(upstream_problems(service));
     problems.extend(expose_problems(service));
@@ -37,9 +37,9 @@ fn upstream_problems(service: &ServiceDefinition) -> Vec<String> {
     let (mut targets, mut addresses) = (BTreeSet::new(), BTreeSet::new());
     let mut problems = Vec::new();
     for upstream in &service.proxy.upstreams {
-        let target = target_text(upstream);
-        let address = bind_text(upstream);
-        let problem = one_upstream(upstream, &partition).or_else(|| {
+        let target = describe_target(upstream);
+        let address = bind_address(upstream);
+        let problem = upstream_problem(upstream, &partition).or_else(|| {
             if !targets.insert(target.clone()) {
                 return Some(format!("upstreams cannot contain duplicates of {target}"));
             }
@@ -55,14 +55,14 @@ fn upstream_problems(service: &ServiceDefinition) -> Vec<String> {
     problems
 }
 
-fn one_upstream(upstream: &Upstream, partition: &str) -> Option<String> {
+fn upstream_problem(upstream: &Upstream, partition: &str) -> Option<String> {
     let Upstream { destination_type, destination_name, destination_peer, datacenter, .. } =
         upstream;
     let peered = !destination_peer.is_empty();
     let destination = match &*upstream.destination_partition {
         "" if peered => partition,
         "" => DEFAULT,
-        given => given,
+        explicit => explicit,
     };
     let unix = !upstream.local_bind_socket_path.is_empty();
     let port = upstream.local_bind_port != 0;
@@ -89,7 +89,7 @@ fn one_upstream(upstream: &Upstream, partition: &str) -> Option<String> {
     Some(text.to_owned())
 }
 
-fn target_text(upstream: &Upstream) -> String {
+fn describe_target(upstream: &Upstream) -> String {
     format!(
         "[type={:?}, name={:?}, partition={:?}, namespace={:?}, peer={:?}, datacenter={:?}]",
         upstream.destination_type,
@@ -101,7 +101,7 @@ fn target_text(upstream: &Upstream) -> String {
     )
 }
 
-fn bind_text(upstream: &Upstream) -> String {
+fn bind_address(upstream: &Upstream) -> String {
     let port = upstream.local_bind_port;
     match &*upstream.local_bind_address {
         _ if !upstream.local_bind_socket_path.is_empty() => {
@@ -155,7 +155,7 @@ pub(super) fn gateway_problems(service: &ServiceDefinition) -> Vec<String> {
         ("LocalServiceSocketPath", !proxy.local_service_socket_path.is_empty()),
         ("Upstreams", !proxy.upstreams.is_empty()),
     ];
-    for (name, _) in forbidden.iter().filter(|(_, given)| *given) {
+    for (name, _) in forbidden.iter().filter(|(_, explicit)| *explicit) {
         problems.push(format!("The Proxy.{name} configuration is invalid for a {kind}"));
     }
     problems

@@ -9,45 +9,45 @@ use crate::{
 
 /// The ID of a service instance or check together with its namespace. Unique per node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct RowId {
+pub struct ScopedId {
     pub namespace: Str,
     /// As an instance ID, the empty string denotes the node itself.
     pub id: Str,
 }
 
-impl RowId {
+impl ScopedId {
     pub fn new(namespace: &str, id: &str) -> Self {
         Self { namespace: namespace.into(), id: id.into() }
     }
 
     /// Creates an ID in the default namespace.
-    pub fn plain(id: &str) -> Self {
+    pub fn in_default_namespace(id: &str) -> Self {
         Self { namespace: default_name(), id: id.into() }
     }
 
     /// Returns the ID of a service instance.
-    pub fn of_service(row: &NodeService) -> Self {
+    pub fn from_service(row: &NodeService) -> Self {
         Self { namespace: row.namespace.clone(), id: row.id.clone() }
     }
 
     /// Returns the ID of a check.
-    pub fn of_check(row: &HealthCheck) -> Self {
+    pub fn from_check(row: &HealthCheck) -> Self {
         Self { namespace: row.namespace.clone(), id: row.check_id.clone() }
     }
 
     /// Returns `true` if both refer to the same catalog row. The catalog compares IDs
     /// case-insensitively.
-    pub fn is_alike(&self, other: &Self) -> bool {
+    pub fn eq_ignore_case(&self, other: &Self) -> bool {
         self.namespace == other.namespace && self.id.to_lowercase() == other.id.to_lowercase()
     }
 
     /// Returns the ID of the instance that a check belongs to. The ID is empty for a node check.
-    pub fn of_service_of(row: &HealthCheck) -> Self {
+    pub fn from_check_service(row: &HealthCheck) -> Self {
         Self { namespace: row.namespace.clone(), id: row.service_id.clone() }
     }
 }
 
-impl fmt::Display for RowId {
+impl fmt::Display for ScopedId {
     /// Formats as `web`, or as `team/web` outside the default namespace.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if &*self.namespace != DEFAULT {
@@ -63,7 +63,7 @@ mod tests {
 
     #[test]
     fn display_omits_default_namespace() {
-        assert_eq!(RowId::plain("web").to_string(), "web");
-        assert_eq!(RowId::new("team", "web").to_string(), "team/web");
+        assert_eq!(ScopedId::in_default_namespace("web").to_string(), "web");
+        assert_eq!(ScopedId::new("team", "web").to_string(), "team/web");
     }
 }

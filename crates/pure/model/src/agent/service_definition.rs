@@ -34,7 +34,7 @@ pub struct ServiceDefinition {
     /// `Check`, unless it is empty, followed by `Checks`.
     pub checks: Vec<CheckDefinition>,
     /// DNS weights, not yet range-checked.
-    pub weights: Option<TypedWeights>,
+    pub weights: Option<RawWeights>,
     /// ACL token used for registration. Empty if none was given.
     pub token: Secret<String>,
     /// Allows external writers to change the tags in the catalog.
@@ -51,7 +51,7 @@ pub struct ServiceDefinition {
 
 /// DNS weights before their range is checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
-pub struct TypedWeights {
+pub struct RawWeights {
     /// Weight while passing, 1 to 65535.
     pub passing: i64,
     /// Weight while warning, 0 to 65535.
@@ -98,7 +98,7 @@ impl ServiceDefinition {
             ports,
             socket_path: fields.text("SocketPath"),
             checks: single.into_iter().chain(checks).collect(),
-            weights: fields.nested("Weights", |fields| TypedWeights {
+            weights: fields.nested("Weights", |fields| RawWeights {
                 passing: fields.number("Passing"),
                 warning: fields.number("Warning"),
             }),

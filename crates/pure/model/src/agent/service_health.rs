@@ -21,8 +21,8 @@ pub struct AgentServiceHealth {
     pub checks: Vec<AgentCheck>,
 }
 
-fn word<S: serde::Serializer>(status: &CheckStatus, to: S) -> Result<S::Ok, S::Error> {
-    to.serialize_str(status.as_str())
+fn word<S: serde::Serializer>(status: &CheckStatus, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(status.as_str())
 }
 
 impl AgentServiceHealth {
@@ -50,10 +50,10 @@ impl AgentServiceHealth {
 /// Returns the worst status among `checks`, or passing if there are none. A maintenance check
 /// outranks all others.
 pub fn aggregated_status<'a>(checks: impl Iterator<Item = &'a HealthCheck>) -> CheckStatus {
-    checks.map(status_of).max().unwrap_or(CheckStatus::Passing)
+    checks.map(effective_status).max().unwrap_or(CheckStatus::Passing)
 }
 
-fn status_of(check: &HealthCheck) -> CheckStatus {
+fn effective_status(check: &HealthCheck) -> CheckStatus {
     let id = &check.check_id;
     if &**id == NODE_MAINTENANCE || id.starts_with(SERVICE_MAINTENANCE_PREFIX) {
         return CheckStatus::Maintenance;
@@ -132,8 +132,8 @@ mod tests {
         assert_eq!(worst(&[]), "passing");
         assert_eq!(worst(&[check("a", "passing"), check("b", "warning")]), "warning");
         assert_eq!(worst(&[check("a", "critical"), check("b", "warning")]), "critical");
-        let maintained = [check("a", "passing"), check("_service_maintenance:web", "critical")];
-        assert_eq!(worst(&maintained), "maintenance");
+        let in_maintenance = [check("a", "passing"), check("_service_maintenance:web", "critical")];
+        assert_eq!(worst(&in_maintenance), "maintenance");
     }
 
     /// Recorded from Consul 1.22: `/v1/agent/health/service/name/backend-service`.

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, net::IpAddr};
 
 use super::{
-    CheckDefinition, CheckInvalid, ConnectDefinition, ServiceDefinition, Several, TypedWeights,
+    CheckDefinition, ConnectDefinition, InvalidCheck, MultiError, RawWeights, ServiceDefinition,
     check_row::validate_namespace,
     proxy_rules::{gateway_problems, is_gateway, proxy_problems},
 };
@@ -36,13 +36,13 @@ pub enum DefinitionError {
     Meta(MetaError),
     /// Invalid proxy, gateway or Connect settings.
     #[error("Validation failed: {0}")]
-    Service(Several),
+    Service(MultiError),
     /// A check has inconsistent fields.
     #[error("Invalid check: {0}")]
-    Check(CheckInvalid),
+    Check(InvalidCheck),
     /// A sidecar check has inconsistent fields.
     #[error("Invalid check in sidecar_service: {0}")]
-    SidecarCheck(CheckInvalid),
+    SidecarCheck(InvalidCheck),
     /// A check ID is reserved for the agent.
     #[error("Invalid check: {0}")]
     ReservedCheck(ReservedCheckId),
@@ -54,7 +54,7 @@ pub enum DefinitionError {
     Sidecar(MetaError),
     /// The sidecar is invalid after defaults are applied.
     #[error("Failed Validation: {0}")]
-    SidecarRules(Several),
+    SidecarRules(MultiError),
     /// The namespace name is invalid.
     #[error("Invalid service: {0}")]
     Namespace(#[from] InvalidTenancyName),
@@ -95,23 +95,24 @@ impl ServiceDefinition {
     }
 
     /// Runs the validation shared with direct catalog registration.
-    fn validate_row(&self) -> Result<(), Several> {
+    fn validate_row(&self) -> Result<(), MultiError> {
         let mut problems: Vec<String> =
             self.locality.iter().filter_map(Locality::problem).map(str::to_owned).collect();
         if &*self.kind == CONNECT_PROXY && self.has_no_listener() {
             problems.push(format!("Port or SocketPath must be set for a {}", self.kind));
         }
         problems.extend(self.rule_problems());
-        Several::unless_empty(problems)
+        MultiError::check(problems)
     }
 
     fn validate_sidecar(&self) -> Result<(), DefinitionError> {
-        let Some(typed) = &self.connect.sidecar_service else { return Ok(()) };
-        validate_checks(&typed.checks, DefinitionError::SidecarCheck)?;
-        validate_service_meta(&typed.kind, &typed.meta).map_err(DefinitionError::Sidecar)?;
+        let Some(raw_sidecar) = &self.connect.sidecar_service else { return Ok(()) };
+        validate_checks(&raw_sidecar.checks, DefinitionError::SidecarCheck)?;
+        validate_service_meta(&raw_sidecar.kind, &raw_sidecar.meta)
+            .map_err(DefinitionError::Sidecar)?;
         if let Some(sidecar) = self.sidecar() {
             let problems = sidecar.rule_problems();
-            Several::unless_empty(problems).map_err(DefinitionError::SidecarRules)?;
+            MultiError::check(problems).map_err(DefinitionError::SidecarRules)?;
             validate_tagged_addresses(&sidecar.tagged_addresses)?;
         }
         Ok(())
@@ -153,7 +154,7 @@ impl ServiceDefinition {
 }
 
 /// Validates an instance registered directly in the catalog, returning all violations.
-pub fn validate_instance(row: &NodeService) -> Result<(), Several> {
+pub fn validate_instance(row: &NodeService) -> Result<(), MultiError> {
     let definition = ServiceDefinition {
         kind: row.kind.clone(),
         port: row.port,
@@ -174,11 +175,14 @@ pub fn validate_instance(row: &NodeService) -> Result<(), Several> {
 /// Returns Consul's message for the first invalid pair.
 pub fn validate_instance_meta(node: &str, row: &NodeService) -> Result<(), String> {
     validate_service_meta(&row.kind, &row.meta).map_err(|error| {
-        format!("Invalid Service Meta for node {node} and serviceID {}: {error}", row.kept_id())
+        format!(
+            "Invalid Service Meta for node {node} and serviceID {}: {error}",
+            row.effective_id()
+        )
     })
 }
 
-fn weights_problem(weights: TypedWeights) -> Option<&'static str> {
+fn weights_problem(weights: RawWeights) -> Option<&'static str> {
     let max = i64::from(u16::MAX);
     if weights.passing < 1 {
         Some("Passing must be greater than 0")
@@ -202,10 +206,10 @@ fn validate_service_meta(kind: &str, meta: &BTreeMap<Str, Str>) -> Result<(), Me
 
 fn validate_checks(
     checks: &[CheckDefinition],
-    wrap: fn(CheckInvalid) -> DefinitionError,
+    wrap: fn(InvalidCheck) -> DefinitionError,
 ) -> Result<(), DefinitionError> {
     checks.iter().try_for_each(|check| check.validate().map_err(wrap))?;
-    if let Some(reserved) = checks.iter().find_map(|check| ReservedCheckId::of(&check.id)) {
+    if let Some(reserved) = checks.iter().find_map(|check| ReservedCheckId::detect(&check.id)) {
         return Err(DefinitionError::ReservedCheck(reserved));
     }
     if checks.iter().all(CheckDefinition::has_settable_status) {
@@ -221,8 +225,8 @@ fn validate_tagged_addresses(
     for (tag, v4) in
         [("lan_ipv4", true), ("wan_ipv4", true), ("lan_ipv6", false), ("wan_ipv6", false)]
     {
-        let Some(given) = addresses.get(tag) else { continue };
-        let ip = given.address.parse::<IpAddr>().map(|ip| ip.to_canonical());
+        let Some(tagged) = addresses.get(tag) else { continue };
+        let ip = tagged.address.parse::<IpAddr>().map(|ip| ip.to_canonical());
         if !ip.is_ok_and(|ip| ip.is_ipv4() == v4) {
             let family = if v4 { "ipv4" } else { "ipv6" };
             return Err(TaggedAddressError { tag, family });

@@ -14,7 +14,7 @@ impl CheckDefinition {
     /// **Secrets in the header and body are stored in plain text**; the token is not included.
     pub fn to_stored(&self) -> Value {
         let mut map = Map::new();
-        self.put_texts(&mut map);
+        self.put_strings(&mut map);
         self.put_numbers(&mut map);
         if !self.script_args.is_empty() {
             map.insert("ScriptArgs".into(), self.script_args.iter().map(|arg| &**arg).collect());
@@ -27,7 +27,7 @@ impl CheckDefinition {
         Value::Object(map)
     }
 
-    fn put_texts(&self, map: &mut Map<String, Value>) {
+    fn put_strings(&self, map: &mut Map<String, Value>) {
         let texts = [
             ("CheckID", &*self.id),
             ("Name", &self.name),
@@ -91,7 +91,7 @@ impl CheckDefinition {
     /// Fails if a value has the wrong type.
     pub fn from_stored(stored: &Value) -> Result<Self, Problem> {
         let mut problems = Vec::new();
-        let mut check = Self::read(&mut Fields::of("", stored, &mut problems));
+        let mut check = Self::read(&mut Fields::new("", stored, &mut problems));
         if let Some(problem) = problems.into_iter().next() {
             return Err(problem);
         }
@@ -113,7 +113,7 @@ mod tests {
 
     #[test]
     fn reads_check_persisted_by_consul() {
-        let official = json!({
+        let consul_file = json!({
             "CheckID": "web", "Name": "", "Status": "passing", "Notes": "", "ScriptArgs": null, "HTTP": "http://x",
             "H2PING": "", "H2PingUseTLS": false, "Header": {"A": ["b"]}, "Method": "", "Body": "",
             "DisableRedirects": false, "TCP": "", "TCPUseTLS": false, "UDP": "", "Interval": 10_000_000_000i64,
@@ -123,7 +123,7 @@ mod tests {
             "ProxyHTTP": "", "ProxyGRPC": "", "DeregisterCriticalServiceAfter": 0, "OutputMaxSize": 4096,
             "KeyOfAnotherVersion": {},
         });
-        let check = CheckDefinition::from_stored(&official).unwrap();
+        let check = CheckDefinition::from_stored(&consul_file).unwrap();
         assert_eq!(
             (&*check.id, &*check.http, check.interval),
             ("web", "http://x", GoDuration::from_secs(10))

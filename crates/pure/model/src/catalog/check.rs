@@ -38,15 +38,15 @@ impl CheckStatus {
     }
 
     /// Parses a status string, returning `None` if it is unknown.
-    pub fn parse(word: &str) -> Option<Self> {
+    pub fn parse(status_str: &str) -> Option<Self> {
         [Self::Passing, Self::Warning, Self::Critical, Self::Maintenance]
             .into_iter()
-            .find(|status| status.as_str() == word)
+            .find(|status| status.as_str() == status_str)
     }
 
     /// Like [`Self::parse`], but accepts only the three statuses that clients may set.
-    pub fn parse_settable(word: &str) -> Option<Self> {
-        Self::parse(word).filter(|status| *status != Self::Maintenance)
+    pub fn parse_settable(status_str: &str) -> Option<Self> {
+        Self::parse(status_str).filter(|status| *status != Self::Maintenance)
     }
 }
 
@@ -116,7 +116,7 @@ pub struct HealthCheck {
 
 impl HealthCheck {
     /// Returns the check ID, falling back to the name.
-    pub fn kept_id(&self) -> &Str {
+    pub fn effective_id(&self) -> &Str {
         if self.check_id.is_empty() { &self.name } else { &self.check_id }
     }
 

@@ -25,8 +25,8 @@ impl Locality {
 
     /// Returns an error message if a zone is set without a region.
     pub fn problem(&self) -> Option<&'static str> {
-        let homeless = self.region.is_empty() && !self.zone.is_empty();
-        homeless.then_some("zone cannot be set without region")
+        let zone_without_region = self.region.is_empty() && !self.zone.is_empty();
+        zone_without_region.then_some("zone cannot be set without region")
     }
 }
 

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use crate::Str;
 
 const MAX_PAIRS: usize = 64;
-const MAX_KEY: usize = 128;
-const MAX_VALUE: usize = 512;
+const MAX_KEY_LEN: usize = 128;
+const MAX_VALUE_LEN: usize = 512;
 const RESERVED_PREFIX: &str = "consul-";
 
 /// An invalid metadata map.
@@ -22,7 +22,7 @@ pub enum MetaError {
     KeyCharacters(String, String),
     /// A key of more than 128 bytes.
     #[error(
-        "Couldn't load metadata pair ('{0}', '{1}'): Key is too long (limit: {MAX_KEY} characters)"
+        "Couldn't load metadata pair ('{0}', '{1}'): Key is too long (limit: {MAX_KEY_LEN} characters)"
     )]
     LongKey(String, String),
     /// A key that begins with `consul-`.
@@ -32,7 +32,7 @@ pub enum MetaError {
     Reserved(String, String),
     /// A value of more than 512 bytes.
     #[error(
-        "Couldn't load metadata pair ('{0}', '{1}'): Value is too long (limit: {MAX_VALUE} characters)"
+        "Couldn't load metadata pair ('{0}', '{1}'): Value is too long (limit: {MAX_VALUE_LEN} characters)"
     )]
     LongValue(String, String),
 }
@@ -43,11 +43,11 @@ pub fn validate_meta(meta: &BTreeMap<Str, Str>) -> Result<(), MetaError> {
 }
 
 /// Like [`validate_meta`], but for a metadata filter, which may use reserved `consul-` keys.
-pub fn validate_wanted_meta(meta: &BTreeMap<Str, Str>) -> Result<(), MetaError> {
+pub fn validate_meta_filter(meta: &BTreeMap<Str, Str>) -> Result<(), MetaError> {
     validate_pairs(meta, true)
 }
 
-fn validate_pairs(meta: &BTreeMap<Str, Str>, may_be_reserved: bool) -> Result<(), MetaError> {
+fn validate_pairs(meta: &BTreeMap<Str, Str>, allow_reserved: bool) -> Result<(), MetaError> {
     if meta.len() > MAX_PAIRS {
         return Err(MetaError::TooMany);
     }
@@ -59,13 +59,13 @@ fn validate_pairs(meta: &BTreeMap<Str, Str>, may_be_reserved: bool) -> Result<()
         } else if !key.chars().all(allowed) {
             let (key, value) = pair();
             return Err(MetaError::KeyCharacters(key, value));
-        } else if key.len() > MAX_KEY {
+        } else if key.len() > MAX_KEY_LEN {
             let (key, value) = pair();
             return Err(MetaError::LongKey(key, value));
-        } else if key.starts_with(RESERVED_PREFIX) && !may_be_reserved {
+        } else if key.starts_with(RESERVED_PREFIX) && !allow_reserved {
             let (key, value) = pair();
             return Err(MetaError::Reserved(key, value));
-        } else if value.len() > MAX_VALUE {
+        } else if value.len() > MAX_VALUE_LEN {
             let (key, value) = pair();
             return Err(MetaError::LongValue(key, value));
         }

@@ -32,12 +32,12 @@ pub enum PortsError {
     #[error("Ports.Name {0:?} has to be unique")]
     DuplicateName(String),
     #[error("only one port can be marked as default")]
-    SeveralDefaults,
+    MultipleDefaults,
     #[error("one of the Ports must be marked as Default")]
     NoDefault,
     /// `Port` is set too, and contradicts the list.
     #[error("Port {port} differs from the default of Ports, {default}; omit Port")]
-    OtherPort {
+    PortMismatch {
         /// The value of `Port`.
         port: u16,
         /// Port number of the default entry.
@@ -79,13 +79,13 @@ pub fn validate_ports(port: u16, ports: &[ServicePort]) -> Result<(), PortsError
             return Err(PortsError::DuplicateName(entry.name.chars().take(64).collect()));
         }
         if entry.default && default.replace(entry.port).is_some() {
-            return Err(PortsError::SeveralDefaults);
+            return Err(PortsError::MultipleDefaults);
         }
     }
     match default {
         None if !ports.is_empty() => Err(PortsError::NoDefault),
         Some(default) if port != 0 && port != default => {
-            Err(PortsError::OtherPort { port, default })
+            Err(PortsError::PortMismatch { port, default })
         }
         _ => Ok(()),
     }
@@ -126,7 +126,7 @@ mod tests {
         let hash = |metrics| {
             let ports = [entry("http", 8080, true), entry("metrics", metrics, false)];
             let row = definition(&json!({"Name": "shop", "Ports": ports})).unwrap().instance();
-            AgentService::new(&row, &"dc1".into()).hashed().content_hash
+            AgentService::new(&row, &"dc1".into()).with_content_hash().content_hash
         };
         assert_ne!(hash(9102), hash(9103));
     }

@@ -57,7 +57,7 @@ pub enum RegistrationError {
     NoServiceName,
     /// A check refers to a different node.
     #[error("check node \"{check}\" does not match node \"{node}\"")]
-    OtherNode {
+    NodeMismatch {
         /// The node named by the check.
         check: Str,
         /// The node being registered.
@@ -98,7 +98,7 @@ impl Registration {
             if matches!(&*service.address, "0.0.0.0" | "::" | "[::]") {
                 return Err(RegistrationError::AnyAddress);
             }
-            service.id = service.kept_id().clone();
+            service.id = service.effective_id().clone();
             if service.weights.passing == 0 {
                 service.weights = super::Weights::default();
             }
@@ -106,12 +106,12 @@ impl Registration {
             service.peer_name = self.scope.peer.clone();
         }
         for check in &mut self.checks {
-            check.check_id = check.kept_id().clone();
+            check.check_id = check.effective_id().clone();
             if check.node.is_empty() {
                 check.node = self.node.node.clone();
             }
             if !check.node.eq_ignore_ascii_case(&self.node.node) {
-                return Err(RegistrationError::OtherNode {
+                return Err(RegistrationError::NodeMismatch {
                     check: check.node.clone(),
                     node: self.node.node.clone(),
                 });
@@ -129,13 +129,13 @@ impl Registration {
 /// Returns an error message if `id` is neither empty nor a UUID.
 fn uuid_problem(id: &str) -> Option<&'static str> {
     const HYPHENS: [usize; 4] = [8, 13, 18, 23];
-    let right = |(at, byte): (usize, u8)| match HYPHENS.contains(&at) {
+    let is_valid = |(at, byte): (usize, u8)| match HYPHENS.contains(&at) {
         true => byte == b'-',
         false => byte.is_ascii_hexdigit(),
     };
     match id.len() {
         0 => None,
-        36 if id.bytes().enumerate().all(right) => None,
+        36 if id.bytes().enumerate().all(is_valid) => None,
         36 => Some("uuid is improperly formatted"),
         _ => Some("uuid string is wrong length"),
     }

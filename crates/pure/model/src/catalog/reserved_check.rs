@@ -18,7 +18,7 @@ pub enum ReservedCheckId {
 
 impl ReservedCheckId {
     /// Returns `Some` if `id` is reserved. Case is ignored, as in catalog keys.
-    pub fn of(id: &str) -> Option<Self> {
+    pub fn detect(id: &str) -> Option<Self> {
         let folded = id.to_lowercase();
         if folded.eq_ignore_ascii_case(SERF_HEALTH) {
             return Some(Self::Liveness(id.into()));
@@ -30,8 +30,8 @@ impl ReservedCheckId {
     /// Returns `true` if `id` is reserved for the node or for an instance other than `service_id`.
     /// Writing such a check requires `node:write`, even if no check has the ID yet.
     pub fn is_foreign(id: &str, service_id: &str) -> bool {
-        let own = || format!("{SERVICE_MAINTENANCE_PREFIX}:{service_id}").to_lowercase();
-        Self::of(id).is_some() && id.to_lowercase() != own()
+        let maintenance_id = || format!("{SERVICE_MAINTENANCE_PREFIX}:{service_id}").to_lowercase();
+        Self::detect(id).is_some() && id.to_lowercase() != maintenance_id()
     }
 }
 
@@ -46,19 +46,22 @@ mod tests {
     fn definitions_reject_reserved_ids() {
         for id in ["serfHealth", "SERFHEALTH", "_Node_Maintenance", "_service_maintenance:db"] {
             let check = json!({"CheckID": id, "Name": "c", "TTL": "1s"});
-            let of_service = |body| ServiceDefinition::decode(&body).unwrap().validate();
-            let alone = |body| CheckDefinition::decode(&body).unwrap().validate_registration();
+            let validate_service = |body| ServiceDefinition::decode(&body).unwrap().validate();
+            let validate_check =
+                |body| CheckDefinition::decode(&body).unwrap().validate_registration();
             let sidecar = json!({"SidecarService": {"Checks": [check]}});
             for error in [
-                of_service(json!({"Name": "web", "Check": check})).unwrap_err().to_string(),
-                of_service(json!({"Name": "web", "Connect": sidecar})).unwrap_err().to_string(),
-                alone(check.clone()).unwrap_err().to_string(),
-                alone(json!({"Name": id, "TTL": "1s"})).unwrap_err().to_string(),
+                validate_service(json!({"Name": "web", "Check": check})).unwrap_err().to_string(),
+                validate_service(json!({"Name": "web", "Connect": sidecar}))
+                    .unwrap_err()
+                    .to_string(),
+                validate_check(check.clone()).unwrap_err().to_string(),
+                validate_check(json!({"Name": id, "TTL": "1s"})).unwrap_err().to_string(),
             ] {
                 assert!(error.contains(&format!("check ID \"{id}\" is reserved")), "{error}");
             }
         }
-        assert_eq!(ReservedCheckId::of("serfHealth2"), None);
+        assert_eq!(ReservedCheckId::detect("serfHealth2"), None);
     }
 
     #[test]

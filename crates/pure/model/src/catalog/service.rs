@@ -141,7 +141,7 @@ pub struct NodeService {
 
 impl NodeService {
     /// Returns the instance ID, falling back to the service name.
-    pub fn kept_id(&self) -> &Str {
+    pub fn effective_id(&self) -> &Str {
         if self.id.is_empty() { &self.service } else { &self.id }
     }
 

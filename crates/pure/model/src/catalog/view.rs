@@ -120,47 +120,46 @@ impl CheckServiceNode {
         let Self { node, service, checks } = self;
         let proxied =
             [&service.proxy.destination_service_name, &service.proxy.destination_service_id];
-        let peer_meta =
-            service.connect.peer_meta.as_ref().map_or(0, |meta| {
-                texts(&meta.sni) + texts(&meta.spiffe_id) + texts([&meta.protocol])
-            });
+        let peer_meta = service.connect.peer_meta.as_ref().map_or(0, |meta| {
+            string_bytes(&meta.sni) + string_bytes(&meta.spiffe_id) + string_bytes([&meta.protocol])
+        });
         let tagged_addresses = service.tagged_addresses.iter();
         FIXED_BYTES
-            + texts([&node.id, &node.node, &node.address, &node.datacenter])
-            + pairs(&node.meta)
-            + pairs(&node.tagged_addresses)
+            + string_bytes([&node.id, &node.node, &node.address, &node.datacenter])
+            + map_bytes(&node.meta)
+            + map_bytes(&node.tagged_addresses)
             + locality(node.locality.as_ref())
-            + texts([&service.kind, &service.id, &service.service])
-            + texts([&service.address, &service.socket_path])
-            + pairs(&service.meta)
+            + string_bytes([&service.kind, &service.id, &service.service])
+            + string_bytes([&service.address, &service.socket_path])
+            + map_bytes(&service.meta)
             + service.ports.iter().map(|entry| entry.name.len() + 32).sum::<usize>()
             // Checks repeat the tags.
-            + 2 * texts(&service.tags)
-            + tagged_addresses.map(|(key, at)| key.len() + at.address.len() + 64).sum::<usize>()
+            + 2 * string_bytes(&service.tags)
+            + tagged_addresses.map(|(key, location)| key.len() + location.address.len() + 64).sum::<usize>()
             + locality(service.locality.as_ref())
-            + texts(proxied)
+            + string_bytes(proxied)
             + peer_meta
             + checks.iter().map(|check| check_bytes(check)).sum::<usize>()
     }
 }
 
 fn check_bytes(check: &HealthCheck) -> usize {
-    256 + texts([&check.node, &check.check_id, &check.service_id, &check.service_name])
-        + texts([&check.name, &check.status, &check.notes, &check.output])
-        + texts([&check.kind, &check.interval, &check.timeout])
-        + texts(&check.service_tags)
+    256 + string_bytes([&check.node, &check.check_id, &check.service_id, &check.service_name])
+        + string_bytes([&check.name, &check.status, &check.notes, &check.output])
+        + string_bytes([&check.kind, &check.interval, &check.timeout])
+        + string_bytes(&check.service_tags)
 }
 
 fn locality(locality: Option<&Locality>) -> usize {
-    locality.map_or(0, |at| at.region.len() + at.zone.len())
+    locality.map_or(0, |location| location.region.len() + location.zone.len())
 }
 
-fn pairs(map: &BTreeMap<Str, Str>) -> usize {
+fn map_bytes(map: &BTreeMap<Str, Str>) -> usize {
     map.iter().map(|(key, value)| key.len() + value.len() + 8).sum()
 }
 
-fn texts<'a>(texts: impl IntoIterator<Item = &'a Str>) -> usize {
-    texts.into_iter().map(|text| text.len() + 4).sum()
+fn string_bytes<'a>(string_bytes: impl IntoIterator<Item = &'a Str>) -> usize {
+    string_bytes.into_iter().map(|text| text.len() + 4).sum()
 }
 
 #[cfg(test)]
@@ -172,16 +171,17 @@ mod tests {
     #[test]
     fn approximate_size_covers_every_string() {
         let long = "x".repeat(10_000);
-        let (pairs, at) = (json!({ &long: &long }), json!({ "Region": &long, "Zone": &long }));
+        let (map_bytes, location) =
+            (json!({ &long: &long }), json!({ "Region": &long, "Zone": &long }));
         let row: CheckServiceNode = serde_json::from_value(json!({
             "Node": {
                 "ID": &long, "Node": &long, "Address": &long, "Datacenter": &long,
-                "TaggedAddresses": &pairs, "Meta": &pairs, "Locality": &at,
+                "TaggedAddresses": &map_bytes, "Meta": &map_bytes, "Locality": &location,
             },
             "Service": {
                 "Kind": &long, "ID": &long, "Service": &long, "Tags": [&long, &long],
                 "Address": &long, "TaggedAddresses": { &long: { "Address": &long, "Port": 1 } },
-                "Meta": &pairs, "SocketPath": &long, "Locality": &at, "Ports": [{ "Name": &long }],
+                "Meta": &map_bytes, "SocketPath": &long, "Locality": &location, "Ports": [{ "Name": &long }],
                 "Proxy": { "DestinationServiceName": &long, "DestinationServiceID": &long },
                 "Connect": { "PeerMeta": { "SNI": [&long], "SpiffeID": [&long], "Protocol": &long } },
             },
@@ -192,8 +192,12 @@ mod tests {
             }],
         }))
         .unwrap();
-        let texts = serde_json::to_string(&row).unwrap().matches(&long).count() * long.len();
-        assert!(texts >= 40 * long.len(), "{texts}");
-        assert!(row.approximate_bytes() >= texts, "{} of {texts}", row.approximate_bytes());
+        let string_bytes = serde_json::to_string(&row).unwrap().matches(&long).count() * long.len();
+        assert!(string_bytes >= 40 * long.len(), "{string_bytes}");
+        assert!(
+            row.approximate_bytes() >= string_bytes,
+            "{} of {string_bytes}",
+            row.approximate_bytes()
+        );
     }
 }

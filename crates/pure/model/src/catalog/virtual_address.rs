@@ -54,13 +54,13 @@ pub enum VirtualAddressError {
 
 impl VirtualAddress {
     /// Validates, sorts and deduplicates manual virtual IPs.
-    pub fn manual_of(addresses: &[Str]) -> Result<Vec<Str>, VirtualAddressError> {
+    pub fn normalise_manual(addresses: &[Str]) -> Result<Vec<Str>, VirtualAddressError> {
         if addresses.len() > MAX_MANUAL {
             return Err(VirtualAddressError::TooMany);
         }
         let is_address = |text: &&Str| text.parse::<Ipv4Addr>().is_ok();
-        if let Some(other) = addresses.iter().find(|text| !is_address(text)) {
-            return Err(VirtualAddressError::NoAddress(other.clone()));
+        if let Some(invalid) = addresses.iter().find(|text| !is_address(text)) {
+            return Err(VirtualAddressError::NoAddress(invalid.clone()));
         }
         let mut addresses = addresses.to_vec();
         addresses.sort();

@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{
     InvalidEntry, ResourceReference, Status,
     mesh::tls_problem,
-    refusal::{check_meta, refuse},
     settings::{entry, settings},
+    validation::{check_meta, reject},
 };
 use crate::{Nullable, Str, shape::is_zero};
 
 /// Entry kinds that hold a certificate.
-const CERTIFICATES: [&str; 2] = ["inline-certificate", "file-system-certificate"];
+const CERTIFICATE_KINDS: [&str; 2] = ["inline-certificate", "file-system-certificate"];
 
 entry! {
     /// An API gateway. The entry's name is the gateway's service name.
@@ -66,16 +66,16 @@ impl ApiGateway {
         for listener in &mut *self.listeners {
             listener.protocol = listener.protocol.to_lowercase().into();
             for certificate in &mut *listener.tls.certificates {
-                certificate.default_to(CERTIFICATES[0]);
+                certificate.set_default_kind(CERTIFICATE_KINDS[0]);
             }
         }
         check_meta(&self.meta)?;
         if self.listeners.is_empty() {
-            return refuse("api gateway must have at least one listener");
+            return reject("api gateway must have at least one listener");
         }
         let problem = self.name_problem().or_else(|| self.port_problem());
         let problem = problem.or_else(|| self.listeners.iter().find_map(|l| l.problem()));
-        problem.map_or(Ok(()), refuse)
+        problem.map_or(Ok(()), reject)
     }
 
     fn name_problem(&self) -> Option<String> {
@@ -97,9 +97,9 @@ impl ApiGateway {
         let mut ports: BTreeMap<i64, &ApiGatewayListener> = BTreeMap::new();
         self.listeners.iter().find_map(|listener| {
             let other = ports.insert(listener.port, listener)?;
-            let is_alike =
+            let is_mergeable =
                 other.hostname == listener.hostname && other.protocol == listener.protocol;
-            (!is_alike).then(|| {
+            (!is_mergeable).then(|| {
                 let (other, name) = (&*other.name, &*listener.name);
                 format!("listeners {other:?} and {name:?} cannot be merged")
             })
@@ -128,7 +128,7 @@ impl ApiGatewayListener {
         }
         for certificate in &*self.tls.certificates {
             let kind = &*certificate.kind;
-            if !CERTIFICATES.contains(&kind) {
+            if !CERTIFICATE_KINDS.contains(&kind) {
                 return Some(format!(
                     "unsupported certificate kind: {kind:?}, must be 'file-system-certificate' or 'inline-certificate'"
                 ));
@@ -143,10 +143,10 @@ impl ApiGatewayListener {
 
 /// Returns `true` for dot-separated labels of lowercase letters, digits and inner dashes.
 fn is_listener_name(name: &str) -> bool {
-    let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
+    let is_alphanumeric = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
     name.split('.').all(|label| {
-        label.starts_with(is_plain)
-            && label.ends_with(is_plain)
-            && label.chars().all(|c| is_plain(c) || c == '-')
+        label.starts_with(is_alphanumeric)
+            && label.ends_with(is_alphanumeric)
+            && label.chars().all(|c| is_alphanumeric(c) || c == '-')
     })
 }

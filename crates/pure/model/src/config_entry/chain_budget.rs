@@ -3,7 +3,7 @@
 
 use std::cell::Cell;
 
-use super::refusal::{InvalidEntry, refuse};
+use super::validation::{InvalidEntry, reject};
 
 /// Chain size that is not charged, so that any number of ordinary chains may lead to a service.
 /// Size is the number of services, failover targets, redirects and nested splits.
@@ -23,7 +23,7 @@ impl ChainBudget {
         if self.0.get() <= MAX_EXCESS {
             return Ok(());
         }
-        refuse(format!(
+        reject(format!(
             "this change affects too many large discovery chains: beyond {FREE_SIZE} each, they have more than {MAX_EXCESS} services, failover targets, redirects and nested splits together; first simplify or delete the routers, splitters and resolvers that lead here"
         ))
     }

@@ -26,7 +26,7 @@ pub trait Entries {
     }
 
     /// Looks up an entry of kind `K`.
-    fn one<K: EntryKind>(&self, tenancy: &Tenancy, name: &str) -> Option<&K> {
+    fn entry_as<K: EntryKind>(&self, tenancy: &Tenancy, name: &str) -> Option<&K> {
         K::of(self.entry(tenancy, K::KIND, name)?)
     }
 
@@ -37,15 +37,15 @@ pub trait Entries {
 
     /// Returns the `proxy-defaults` entry of a partition.
     fn proxy_defaults(&self, partition: &str) -> Option<&ProxyDefaults> {
-        self.one(&Tenancy::of_partition(partition), proxy_defaults::GLOBAL)
+        self.entry_as(&Tenancy::of_partition(partition), proxy_defaults::GLOBAL)
     }
 
     fn service_defaults(&self, tenancy: &Tenancy, name: &str) -> Option<&ServiceDefaults> {
-        self.one(tenancy, name)
+        self.entry_as(tenancy, name)
     }
 
     fn service_resolver(&self, tenancy: &Tenancy, name: &str) -> Option<&ServiceResolver> {
-        self.one(tenancy, name)
+        self.entry_as(tenancy, name)
     }
 
     fn service_resolvers(&self) -> Vec<&ServiceResolver> {
@@ -61,11 +61,11 @@ pub trait Entries {
 
     /// Returns the `mesh` entry of a partition.
     fn mesh(&self, partition: &str) -> Option<&Mesh> {
-        self.one(&Tenancy::of_partition(partition), "mesh")
+        self.entry_as(&Tenancy::of_partition(partition), "mesh")
     }
 
     /// Returns the `exported-services` entry of a partition.
     fn exported_services(&self, partition: &str) -> Option<&ExportedServices> {
-        self.one(&Tenancy::of_partition(partition), partition)
+        self.entry_as(&Tenancy::of_partition(partition), partition)
     }
 }

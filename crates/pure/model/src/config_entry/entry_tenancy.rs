@@ -27,11 +27,11 @@ impl EntryTenancy {
         Self { partition: fields.text("Partition"), namespace: fields.text("Namespace") }
     }
 
-    pub fn of(tenancy: &Tenancy) -> Self {
+    pub fn from_tenancy(tenancy: &Tenancy) -> Self {
         Self { partition: tenancy.partition.clone(), namespace: tenancy.namespace.clone() }
     }
 
-    pub(super) fn fill(&mut self) {
+    pub(super) fn fill_defaults(&mut self) {
         for name in [&mut self.partition, &mut self.namespace] {
             if name.is_empty() {
                 *name = default_name();

@@ -19,12 +19,12 @@ const COMPARISONS: [&str; 7] = ["!=", ">=", "<=", "~>", "=", ">", "<"];
 
 pub(super) fn read_extensions(
     fields: &mut Fields<'_, '_>,
-    more: &mut Vec<Problem>,
+    problems: &mut Vec<Problem>,
 ) -> Vec<EnvoyExtension> {
     fields.objects("EnvoyExtensions", |fields| EnvoyExtension {
         name: fields.text("Name"),
         required: flag(fields, "Required"),
-        arguments: opaque(fields, "Arguments", more),
+        arguments: opaque(fields, "Arguments", problems),
         consul_version: fields.text("ConsulVersion"),
         envoy_version: fields.text("EnvoyVersion"),
     })
@@ -34,17 +34,17 @@ pub(super) fn read_extensions(
 pub(super) fn extension_problems(extensions: &[EnvoyExtension]) -> Vec<String> {
     let problem = |(i, extension): (usize, &EnvoyExtension)| {
         let EnvoyExtension { name, envoy_version, consul_version, .. } = extension;
-        let at = format!("invalid EnvoyExtensions[{i}]");
+        let prefix = format!("invalid EnvoyExtensions[{i}]");
         if name.is_empty() {
-            Some(format!("{at}: Name is required"))
+            Some(format!("{prefix}: Name is required"))
         } else if let Some(bad) = malformed_constraint(envoy_version) {
-            Some(format!("{at}.EnvoyVersion: Malformed constraint: {bad}"))
+            Some(format!("{prefix}.EnvoyVersion: Malformed constraint: {bad}"))
         } else if let Some(bad) = malformed_constraint(consul_version) {
-            Some(format!("{at}.ConsulVersion: Malformed constraint: {bad}"))
+            Some(format!("{prefix}.ConsulVersion: Malformed constraint: {bad}"))
         } else if &**name == "builtin/ext-proc" {
-            Some(format!("{at}[{name}]: this extension is not supported"))
+            Some(format!("{prefix}[{name}]: this extension is not supported"))
         } else if !BUILT_IN.contains(&&**name) {
-            Some(format!("{at}[{name}]: name {name:?} is not a built-in extension"))
+            Some(format!("{prefix}[{name}]: name {name:?} is not a built-in extension"))
         } else {
             None
         }
@@ -56,7 +56,8 @@ pub(super) fn extension_problems(extensions: &[EnvoyExtension]) -> Vec<String> {
 fn malformed_constraint(text: &str) -> Option<&str> {
     let is_constraint = |part: &&str| {
         let part = part.trim();
-        let version = COMPARISONS.iter().find_map(|sign| part.strip_prefix(sign)).unwrap_or(part);
+        let version =
+            COMPARISONS.iter().find_map(|operator| part.strip_prefix(operator)).unwrap_or(part);
         is_version(version.trim_start())
     };
     if text.is_empty() { None } else { text.split(',').find(|part| !is_constraint(part)) }

@@ -8,7 +8,7 @@ use syntax::decoder::{Fields, Problem};
 
 use super::{
     EntryTenancy, InvalidEntry, read_tail,
-    refusal::{check_meta, refuse},
+    validation::{check_meta, reject},
 };
 use crate::{Str, shape, tenancy::DEFAULT};
 
@@ -92,13 +92,13 @@ impl ExportedServices {
             }
         }
         if self.name != *partition {
-            return refuse(format!("exported-services Name must be {partition:?}"));
+            return reject(format!("exported-services Name must be {partition:?}"));
         }
         check_meta(&self.meta)?;
         for check in [ExportedService::sameness_problem, ExportedService::problem] {
             for (i, service) in self.services.iter().enumerate() {
                 if let Some(problem) = check(service) {
-                    return refuse(format!("Services[{i}]{problem}"));
+                    return reject(format!("Services[{i}]{problem}"));
                 }
             }
         }
@@ -112,12 +112,12 @@ impl ExportedService {
     }
 
     fn read(fields: &mut Fields<'_, '_>) -> Self {
-        let (mut place, mut sameness_consumer) = (0, None);
+        let (mut index, mut sameness_consumer) = (0, None);
         let consumers = fields.objects("Consumers", |fields| {
             if !fields.text("SamenessGroup").is_empty() {
-                sameness_consumer.get_or_insert(place);
+                sameness_consumer.get_or_insert(index);
             }
-            place += 1;
+            index += 1;
             Consumer::read(fields)
         });
         Self {

@@ -1,6 +1,6 @@
 //! The `file-system-certificate` config entry.
 
-use super::{InvalidEntry, refusal::check_meta, settings::entry};
+use super::{InvalidEntry, settings::entry, validation::check_meta};
 use crate::Str;
 
 entry! {

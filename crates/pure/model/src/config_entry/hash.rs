@@ -11,7 +11,7 @@ impl ConfigEntry {
     /// Hashes everything except the indexes and the server-written `Status`, using 64-bit FNV-1a
     /// over compact JSON with sorted keys. The values differ from Consul's.
     pub fn content_hash(&self) -> u64 {
-        self.fields().map_or(0, |fields| hash_of(&fields))
+        self.fields().map_or(0, |fields| hash_content(&fields))
     }
 
     fn fields(&self) -> serde_json::Result<Value> {
@@ -26,12 +26,12 @@ impl Serialize for ConfigEntry {
             return Self::serialize(self, serializer);
         }
         let mut entry = self.fields().map_err(S::Error::custom)?;
-        let hash = hash_of(&entry);
+        let hash = hash_content(&entry);
         if let Some(fields) = entry.as_object_mut() {
             let indexes = INDEXES.map(|name| (name, fields.shift_remove(name)));
             fields.insert("Hash".to_owned(), hash.into());
-            let given = indexes.into_iter().filter_map(|(name, index)| Some((name, index?)));
-            fields.extend(given.map(|(name, index)| (name.to_owned(), index)));
+            let present = indexes.into_iter().filter_map(|(name, index)| Some((name, index?)));
+            fields.extend(present.map(|(name, index)| (name.to_owned(), index)));
         }
         entry.serialize(serializer)
     }
@@ -43,13 +43,13 @@ impl<'de> Deserialize<'de> for ConfigEntry {
     }
 }
 
-fn hash_of(entry: &Value) -> u64 {
+fn hash_content(entry: &Value) -> u64 {
     const OFFSET: u64 = 0xcbf2_9ce4_8422_2325;
     const PRIME: u64 = 0x0000_0100_0000_01b3;
     let mut content = entry.clone();
     if let Some(fields) = content.as_object_mut() {
-        let of_servers = INDEXES.iter().chain(&["Status"]);
-        of_servers.for_each(|name| drop(fields.shift_remove(*name)));
+        let server_written = INDEXES.iter().chain(&["Status"]);
+        server_written.for_each(|name| drop(fields.shift_remove(*name)));
     }
     content.sort_all_objects();
     let fold = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(PRIME);

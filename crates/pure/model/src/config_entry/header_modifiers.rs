@@ -25,15 +25,15 @@ impl HeaderModifiers {
 
     /// Merges two sets of modifications. `later` wins on conflicts.
     pub(crate) fn merged(first: Option<&Self>, later: Option<&Self>) -> Option<Self> {
-        let is_there = |changes: &&Self| **changes != Self::default();
-        let (first, later) = (first.filter(is_there), later.filter(is_there));
+        let is_non_empty = |changes: &&Self| **changes != Self::default();
+        let (first, later) = (first.filter(is_non_empty), later.filter(is_non_empty));
         let (Some(first), Some(later)) = (first, later) else { return first.or(later).cloned() };
         let mut merged = first.clone();
         let pairs = |pairs: &BTreeMap<Str, Str>| pairs.clone().into_iter();
         merged.add.extend(pairs(&later.add));
         merged.set.extend(pairs(&later.set));
-        let more = later.remove.iter().filter(|name| !first.remove.contains(name));
-        merged.remove.extend(more.cloned());
+        let additional = later.remove.iter().filter(|name| !first.remove.contains(name));
+        merged.remove.extend(additional.cloned());
         Some(merged)
     }
 }

@@ -11,9 +11,9 @@ pub use matches::{HttpHeaderMatch, HttpMatch, HttpPathMatch, HttpQueryMatch};
 use super::{
     InvalidEntry, ResourceReference, Status,
     hostname::is_domain_name,
-    refusal::{check_meta, refuse},
     resource_reference::parents_problem,
     settings::{entry, settings},
+    validation::{check_meta, reject},
 };
 use crate::{Nullable, Str, shape::is_zero};
 
@@ -57,7 +57,7 @@ settings! {
 
 impl HttpRoute {
     pub(super) fn normalise(&mut self) -> Result<(), InvalidEntry> {
-        self.parents.iter_mut().for_each(|parent| parent.default_to("api-gateway"));
+        self.parents.iter_mut().for_each(|parent| parent.set_default_kind("api-gateway"));
         for rule in &mut *self.rules {
             rule.matches.iter_mut().for_each(HttpMatch::normalise);
             for service in &mut *rule.services {
@@ -66,20 +66,20 @@ impl HttpRoute {
         }
         for host in self.hostnames.iter().map(|host| &**host) {
             if !is_domain_name(host) {
-                return refuse(format!("host {host:?} must be a valid DNS hostname"));
+                return reject(format!("host {host:?} must be a valid DNS hostname"));
             }
             if host.contains('*') {
-                return refuse(format!("host {host:?} must not be a wildcard"));
+                return reject(format!("host {host:?} must not be a wildcard"));
             }
         }
         if let Some(problem) = parents_problem(&self.parents) {
-            return refuse(problem);
+            return reject(problem);
         }
         check_meta(&self.meta)?;
         for (i, rule) in self.rules.iter().enumerate() {
             for (j, matching) in rule.matches.iter().enumerate() {
                 if let Some(problem) = matching.problem() {
-                    return refuse(format!("Rule[{i}], Match[{j}], {problem}"));
+                    return reject(format!("Rule[{i}], Match[{j}], {problem}"));
                 }
             }
         }

@@ -7,7 +7,7 @@ use super::ConfigEntry;
 use crate::catalog::ConnectProxy;
 
 /// Settings that `proxy-defaults`, `service-defaults` and a proxy's registration share.
-const OF_ANY_PROXY: &[&str] = &[
+const COMMON_PROXY_PATHS: &[&str] = &[
     "Mode",
     "TransparentProxy",
     "MutualTLSMode",
@@ -16,8 +16,8 @@ const OF_ANY_PROXY: &[&str] = &[
     "EnvoyExtensions",
     "AccessLogs.Enabled",
 ];
-const OF_PROXY_DEFAULTS: &[&str] = &["FailoverPolicy", "PrioritizeByLocality"];
-const OF_SERVICE_DEFAULTS: &[&str] = &[
+const PROXY_DEFAULTS_PATHS: &[&str] = &["FailoverPolicy", "PrioritizeByLocality"];
+const SERVICE_DEFAULTS_PATHS: &[&str] = &[
     "ExternalSNI",
     "Destination",
     "MaxInboundConnections",
@@ -31,7 +31,7 @@ const OF_SERVICE_DEFAULTS: &[&str] = &[
     "UpstreamConfig.Overrides.PassiveHealthCheck",
     "UpstreamConfig.Overrides.MeshGateway.Mode",
 ];
-const OF_RESOLVER: &[&str] = &[
+const RESOLVER_PATHS: &[&str] = &[
     "DefaultSubset",
     "Subsets",
     "Redirect",
@@ -41,14 +41,14 @@ const OF_RESOLVER: &[&str] = &[
     "RequestTimeout",
     "LoadBalancer",
 ];
-const OF_MESH: &[&str] = &[
+const MESH_PATHS: &[&str] = &[
     "Peering.PeerThroughMeshGateways",
     "TransparentProxy.MeshDestinationsOnly",
     "TLS",
     "HTTP",
     "ValidateClusters",
 ];
-const OF_REGISTRATION: &[&str] = &["Upstreams.MeshGateway.Mode"];
+const REGISTRATION_PATHS: &[&str] = &["Upstreams.MeshGateway.Mode"];
 
 /// Modes that match the built-in proxy's behavior.
 const SUPPORTED_MODES: [&str; 3] = ["direct", "none", "strict"];
@@ -58,21 +58,21 @@ impl ConfigEntry {
     pub(super) fn ignored_settings(&self) -> Option<String> {
         const PROXY: &str = "the built-in proxy does not support these settings";
         let (paths, reason): (&[&[&str]], _) = match self {
-            Self::ProxyDefaults(_) => (&[OF_ANY_PROXY, OF_PROXY_DEFAULTS], PROXY),
-            Self::ServiceDefaults(_) => (&[OF_ANY_PROXY, OF_SERVICE_DEFAULTS], PROXY),
+            Self::ProxyDefaults(_) => (&[COMMON_PROXY_PATHS, PROXY_DEFAULTS_PATHS], PROXY),
+            Self::ServiceDefaults(_) => (&[COMMON_PROXY_PATHS, SERVICE_DEFAULTS_PATHS], PROXY),
             Self::ServiceResolver(_) => (
-                &[OF_RESOLVER],
+                &[RESOLVER_PATHS],
                 "the built-in proxy calls the instances of its upstream directly; to fail over or \
                  select by tag, use a prepared query as the upstream",
             ),
             Self::Mesh(_) => (
-                &[OF_MESH],
+                &[MESH_PATHS],
                 "this version runs neither mesh gateways nor Envoy, and servers dial their peers \
                  directly",
             ),
             _ => return None,
         };
-        let names = set_among(&serde_json::to_value(self).ok()?, paths);
+        let names = configured_paths(&serde_json::to_value(self).ok()?, paths);
         let (kind, name) = (self.kind(), &**self.name());
         let verb = if names.len() == 1 { "has" } else { "have" };
         let list = names.join(", ");
@@ -85,11 +85,11 @@ impl ConnectProxy {
     /// Returns the settings of this registration that the built-in proxy does not support.
     pub fn ignored_settings(&self) -> Vec<&'static str> {
         let json = serde_json::to_value(self).unwrap_or_default();
-        set_among(&json, &[OF_ANY_PROXY, OF_REGISTRATION])
+        configured_paths(&json, &[COMMON_PROXY_PATHS, REGISTRATION_PATHS])
     }
 }
 
-fn set_among(json: &Value, paths: &[&[&'static str]]) -> Vec<&'static str> {
+fn configured_paths(json: &Value, paths: &[&[&'static str]]) -> Vec<&'static str> {
     paths.iter().flat_map(|paths| paths.iter().copied()).filter(|path| is_set(json, path)).collect()
 }
 

@@ -9,14 +9,14 @@ pub use tls::{GatewayTls, GatewayTlsSds, IngressServiceTls};
 use super::{
     HeaderModifiers, InvalidEntry, PassiveHealthCheck,
     hostname::is_domain_name,
-    refusal::{check_meta, refuse},
     service_defaults::is_http_like,
     settings::{entry, settings},
+    validation::{check_meta, reject},
 };
 use crate::{Nullable, Str, shape::is_zero};
 
 /// Wildcard that matches every service or host.
-const ANY: &str = "*";
+const WILDCARD: &str = "*";
 
 entry! {
     /// An ingress gateway. The entry's name is the gateway's service name.
@@ -82,7 +82,7 @@ impl IngressGateway {
         for listener in &mut *self.listeners {
             listener.protocol = match &*listener.protocol {
                 "" => "tcp".into(),
-                given => given.to_lowercase().into(),
+                protocol => protocol.to_lowercase().into(),
             };
         }
         check_meta(&self.meta)?;
@@ -91,22 +91,22 @@ impl IngressGateway {
             self.listeners.iter().find_map(|listener| {
                 let port = listener.port;
                 let is_new = ports.insert(port);
-                let twice = (!is_new).then(|| format!("port {port} declared on two listeners"));
-                twice.or_else(|| listener.problem()).or_else(|| self.problem_behind(listener))
+                let duplicate = (!is_new).then(|| format!("port {port} declared on two listeners"));
+                duplicate.or_else(|| listener.problem()).or_else(|| self.services_problem(listener))
             })
         });
-        problem.map_or(Ok(()), refuse)
+        problem.map_or(Ok(()), reject)
     }
 
     /// Returns the first validation error among a listener's services.
-    fn problem_behind(&self, listener: &IngressListener) -> Option<String> {
+    fn services_problem(&self, listener: &IngressListener) -> Option<String> {
         let (mut names, mut hosts) = (BTreeSet::new(), BTreeSet::new());
         let port = listener.port;
         for service in &*listener.services {
-            if let Some(which) = service.headers_out_of_place(listener) {
+            if let Some(direction) = service.unsupported_headers(listener) {
                 let name = &*service.name;
                 return Some(format!(
-                    "{which} headers only valid for http, http2 and grpc protocols \
+                    "{direction} headers only valid for http, http2 and grpc protocols \
                      (service {name:?} on listener on port {port})"
                 ));
             }
@@ -160,27 +160,27 @@ impl IngressListener {
 
 impl IngressService {
     /// Returns `request` or `response` if those headers are modified on a non-HTTP listener.
-    fn headers_out_of_place(&self, listener: &IngressListener) -> Option<&'static str> {
+    fn unsupported_headers(&self, listener: &IngressListener) -> Option<&'static str> {
         let headers = [("request", &self.request_headers), ("response", &self.response_headers)];
-        let is_given = |headers: &Option<HeaderModifiers>| {
+        let is_set = |headers: &Option<HeaderModifiers>| {
             headers.as_ref().is_some_and(|headers| !is_zero(headers))
         };
-        let given = headers.into_iter().find(|(_, headers)| is_given(headers));
-        given.filter(|_| !is_http_like(&listener.protocol)).map(|(which, _)| which)
+        let modified = headers.into_iter().find(|(_, headers)| is_set(headers));
+        modified.filter(|_| !is_http_like(&listener.protocol)).map(|(direction, _)| direction)
     }
 
     /// Validates the service for `listener`. The caller appends the port to the message.
     fn problem(&self, listener: &IngressListener) -> Option<String> {
         let (name, is_tcp) = (&*self.name, &*listener.protocol == "tcp");
-        let text = if is_tcp && name == ANY {
+        let text = if is_tcp && name == WILDCARD {
             "Wildcard service name is only valid for protocol = 'http'"
         } else if is_tcp && !self.hosts.is_empty() {
             "Associating hosts to a service is not supported for the tcp protocol"
         } else if name.is_empty() {
             "Service name cannot be blank"
-        } else if name == ANY && !self.hosts.is_empty() {
+        } else if name == WILDCARD && !self.hosts.is_empty() {
             "Associating hosts to a wildcard service is not supported"
-        } else if &*self.namespace == ANY {
+        } else if &*self.namespace == WILDCARD {
             "Wildcard namespace is not supported for ingress services"
         } else {
             return None;
@@ -190,17 +190,17 @@ impl IngressService {
 }
 
 fn host_problem(has_tls: bool, host: &str) -> Option<String> {
-    let is_any = host == ANY;
-    if is_any && has_tls {
+    let is_wildcard = host == WILDCARD;
+    if is_wildcard && has_tls {
         let text = "Host '*' is not allowed when TLS is enabled, all hosts must be valid DNS \
                     records to add as a DNSSAN";
         return Some(text.to_owned());
     }
-    if !is_any && !is_domain_name(host) {
+    if !is_wildcard && !is_domain_name(host) {
         return Some(format!("Host {host:?} must be a valid DNS hostname"));
     }
     let rest = host.strip_prefix("*.").unwrap_or(host);
-    (!is_any && rest.contains('*')).then(|| {
+    (!is_wildcard && rest.contains('*')).then(|| {
         format!(
             "Host {host:?} is not valid, a wildcard specifier is only allowed as the leftmost label"
         )

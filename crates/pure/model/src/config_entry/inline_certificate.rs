@@ -8,8 +8,8 @@ use syntax::decoder::Fields;
 
 use super::{
     InvalidEntry,
-    refusal::{check_meta, refuse},
     settings::{Setting, entry},
+    validation::{check_meta, reject},
 };
 use crate::Str;
 
@@ -52,10 +52,10 @@ impl InlineCertificate {
     pub(super) fn normalise(&self) -> Result<(), InvalidEntry> {
         check_meta(&self.meta)?;
         if !has_pem(&self.private_key.0, "PRIVATE KEY") {
-            return refuse("failed to parse private key PEM");
+            return reject("failed to parse private key PEM");
         }
         if !has_pem(&self.certificate, "CERTIFICATE") {
-            return refuse("failed to parse certificate PEM");
+            return reject("failed to parse certificate PEM");
         }
         Ok(())
     }
@@ -66,9 +66,13 @@ impl InlineCertificate {
 fn has_pem(text: &str, label: &str) -> bool {
     let mut lines = text.lines().map(str::trim_end);
     while let Some(line) = lines.next() {
-        let begun = line.strip_prefix("-----BEGIN ").and_then(|rest| rest.strip_suffix("-----"));
-        let Some(begun) = begun.filter(|begun| begun.ends_with(label)) else { continue };
-        let end = format!("-----END {begun}-----");
+        let block_label =
+            line.strip_prefix("-----BEGIN ").and_then(|rest| rest.strip_suffix("-----"));
+        let Some(block_label) = block_label.filter(|block_label| block_label.ends_with(label))
+        else {
+            continue;
+        };
+        let end = format!("-----END {block_label}-----");
         let mut body = String::new();
         for line in lines.by_ref() {
             if line == end {

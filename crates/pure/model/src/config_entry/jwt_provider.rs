@@ -10,13 +10,13 @@ pub use key_set::{
 
 use super::{
     InvalidEntry,
-    refusal::{check_meta, refuse, refuse_all},
     settings::{entry, settings},
+    validation::{check_meta, reject, reject_all},
 };
 use crate::{Str, shape::is_zero};
 
 /// Default clock skew tolerance, in seconds.
-const CLOCK_SKEW: i64 = 30;
+const DEFAULT_CLOCK_SKEW_SECS: i64 = 30;
 
 entry! {
     /// A `jwt-provider` entry.
@@ -78,22 +78,22 @@ settings! {
 impl JwtIssuer {
     pub(super) fn normalise(&mut self) -> Result<(), InvalidEntry> {
         if self.clock_skew_seconds == 0 {
-            self.clock_skew_seconds = CLOCK_SKEW;
+            self.clock_skew_seconds = DEFAULT_CLOCK_SKEW_SECS;
         }
         if self.name.is_empty() {
-            return refuse("Name is required");
+            return reject("Name is required");
         }
         check_meta(&self.meta)?;
-        let Some(keys) = &self.key_set else { return refuse("JSONWebKeySet is required") };
+        let Some(keys) = &self.key_set else { return reject("JSONWebKeySet is required") };
         if let Some(problem) = keys.problem() {
-            return refuse(problem);
+            return reject(problem);
         }
         let problems: Vec<String> =
             self.locations.iter().filter_map(JwtLocation::problem).map(str::to_owned).collect();
-        refuse_all(&problems)?;
+        reject_all(&problems)?;
         match &self.forwarding {
-            Some(to) if to.header_name.is_empty() => {
-                refuse("Header name required for forwarding config")
+            Some(forwarding) if forwarding.header_name.is_empty() => {
+                reject("Header name required for forwarding config")
             }
             _ => Ok(()),
         }

@@ -119,10 +119,10 @@ macro_rules! kinds {
             pub(super) fn read(
                 kind: &str,
                 fields: &mut Fields<'_, '_>,
-                more: &mut Vec<Problem>,
+                problems: &mut Vec<Problem>,
             ) -> Option<Self> {
                 match kind {
-                    $($kind => Some(Self::$entry($entry::read(fields, more))),)*
+                    $($kind => Some(Self::$entry($entry::read(fields, problems))),)*
                     _ => None,
                 }
             }

@@ -13,7 +13,9 @@ pub use tls::{MeshDirectionalTls, MeshTls};
 
 use syntax::decoder::{Fields, Problem};
 
-use super::{EntryKind, EntryTenancy, InvalidEntry, read_tail, reading::flag, refusal::check_meta};
+use super::{
+    EntryKind, EntryTenancy, InvalidEntry, read_tail, reading::flag, validation::check_meta,
+};
 use crate::{Str, shape};
 
 /// Mesh-wide settings of a partition.

@@ -72,7 +72,8 @@ fn remove(
     path: &str,
     problems: &mut Vec<Problem>,
 ) {
-    let below = |key: &str| if path.is_empty() { key.to_owned() } else { format!("{path}.{key}") };
+    let child_path =
+        |key: &str| if path.is_empty() { key.to_owned() } else { format!("{path}.{key}") };
     match (value, steps.split_first()) {
         (Value::Array(items), _) => {
             for (index, item) in items.iter_mut().enumerate() {
@@ -81,7 +82,7 @@ fn remove(
         }
         (Value::Object(fields), Some((step, rest))) => {
             for (key, inner) in fields.iter_mut().filter(|(key, _)| is_spelling_of(key, step)) {
-                remove(inner, rest, names, &below(key), problems);
+                remove(inner, rest, names, &child_path(key), problems);
             }
         }
         (Value::Object(fields), None) => fields.retain(|key, value| {
@@ -89,7 +90,7 @@ fn remove(
                 return true;
             };
             if !(value.is_null() || UNSET_WHEN_ZERO.contains(name) && is_zero_value(value)) {
-                problems.push(Problem::Unsupported { path: below(key) });
+                problems.push(Problem::Unsupported { path: child_path(key) });
             }
             false
         }),

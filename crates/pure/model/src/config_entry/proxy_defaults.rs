@@ -12,8 +12,8 @@ use super::{
     proxy_settings::{ProxySettings, check_access_logs},
     read_tail,
     reading::opaque,
-    refusal::{check_meta, refuse, refuse_all},
     service_resolver::{FailoverPolicy, PrioritizeByLocality},
+    validation::{check_meta, reject, reject_all},
 };
 use crate::{
     Str,
@@ -59,18 +59,18 @@ impl ProxyDefaults {
     /// Returns the default protocol for services whose `service-defaults` set none. Empty if not
     /// configured.
     pub fn protocol(&self) -> &str {
-        let given =
+        let entry =
             self.config.iter().flatten().find(|(key, _)| key.eq_ignore_ascii_case("protocol"));
-        given.and_then(|(_, protocol)| protocol.as_str()).unwrap_or_default()
+        entry.and_then(|(_, protocol)| protocol.as_str()).unwrap_or_default()
     }
 
-    pub(super) fn read(fields: &mut Fields<'_, '_>, more: &mut Vec<Problem>) -> Self {
+    pub(super) fn read(fields: &mut Fields<'_, '_>, problems: &mut Vec<Problem>) -> Self {
         Self {
             name: fields.text("Name"),
-            config: opaque(fields, "Config", more),
+            config: opaque(fields, "Config", problems),
             proxy: ProxySettings::read(fields),
             access_logs: fields.nested("AccessLogs", AccessLogs::read).unwrap_or_default(),
-            envoy_extensions: read_extensions(fields, more),
+            envoy_extensions: read_extensions(fields, problems),
             failover_policy: fields.nested("FailoverPolicy", FailoverPolicy::read),
             prioritize_by_locality: fields
                 .nested("PrioritizeByLocality", PrioritizeByLocality::read),
@@ -84,18 +84,18 @@ impl ProxyDefaults {
     pub(super) fn normalise(&mut self) -> Result<(), InvalidEntry> {
         if !matches!(&*self.name, "" | GLOBAL) {
             let name = &*self.name;
-            return refuse(format!("invalid name ({name:?}), only {GLOBAL:?} is supported"));
+            return reject(format!("invalid name ({name:?}), only {GLOBAL:?} is supported"));
         }
         self.name = GLOBAL.into();
         check_access_logs(&self.access_logs)?;
         check_meta(&self.meta)?;
         let socket_dir = self.config.as_ref().and_then(|config| config.get(SOCKET_DIR)?.as_str());
         if let Some(length) = socket_dir.map(str::len).filter(|length| *length > MAX_SOCKET_DIR) {
-            return refuse(format!(
+            return reject(format!(
                 "Config: {SOCKET_DIR} length {length} exceeds max {MAX_SOCKET_DIR}"
             ));
         }
-        refuse_all(&extension_problems(&self.envoy_extensions))?;
+        reject_all(&extension_problems(&self.envoy_extensions))?;
         if let Some(policy) = &self.failover_policy {
             policy.check()?;
         }

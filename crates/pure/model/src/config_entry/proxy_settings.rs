@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use syntax::decoder::Fields;
 
-use super::refusal::{InvalidEntry, refuse};
+use super::validation::{InvalidEntry, reject};
 use crate::{
     Str,
     catalog::{AccessLogs, Expose, MeshGatewayMode, TransparentProxy},
@@ -34,25 +34,27 @@ impl ProxySettings {
     }
 
     /// Returns these settings with unset values taken from `fallback`.
-    pub(crate) fn or(&self, general: &Self) -> Self {
-        let or = |own: &Str, general: &Str| if own.is_empty() { general } else { own }.clone();
-        let (ports, paths) = (&self.transparent_proxy, &self.expose.paths);
+    pub(crate) fn or(&self, fallback: &Self) -> Self {
+        let or =
+            |value: &Str, fallback: &Str| if value.is_empty() { fallback } else { value }.clone();
+        let (transparent, paths) = (&self.transparent_proxy, &self.expose.paths);
         Self {
-            mode: or(&self.mode, &general.mode),
+            mode: or(&self.mode, &fallback.mode),
             transparent_proxy: TransparentProxy {
-                outbound_listener_port: match ports.outbound_listener_port {
-                    0 => general.transparent_proxy.outbound_listener_port,
+                outbound_listener_port: match transparent.outbound_listener_port {
+                    0 => fallback.transparent_proxy.outbound_listener_port,
                     port => port,
                 },
-                dialed_directly: ports.dialed_directly || general.transparent_proxy.dialed_directly,
+                dialed_directly: transparent.dialed_directly
+                    || fallback.transparent_proxy.dialed_directly,
             },
-            mutual_tls_mode: or(&self.mutual_tls_mode, &general.mutual_tls_mode),
+            mutual_tls_mode: or(&self.mutual_tls_mode, &fallback.mutual_tls_mode),
             mesh_gateway: MeshGatewayMode {
-                mode: or(&self.mesh_gateway.mode, &general.mesh_gateway.mode),
+                mode: or(&self.mesh_gateway.mode, &fallback.mesh_gateway.mode),
             },
             expose: Expose {
-                checks: self.expose.checks || general.expose.checks,
-                paths: if paths.is_empty() { &general.expose.paths } else { paths }.clone(),
+                checks: self.expose.checks || fallback.expose.checks,
+                paths: if paths.is_empty() { &fallback.expose.paths } else { paths }.clone(),
             },
         }
     }
@@ -72,7 +74,7 @@ impl ProxySettings {
     pub(super) fn check(&self) -> Result<(), InvalidEntry> {
         match &*self.mutual_tls_mode {
             "" | "strict" | PERMISSIVE => Ok(()),
-            other => refuse(format!(
+            other => reject(format!(
                 "Invalid MutualTLSMode {other:?}. Must be one of \"\", \"strict\", or \"permissive\"."
             )),
         }
@@ -84,21 +86,21 @@ pub(super) fn check_access_logs(logs: &AccessLogs) -> Result<(), InvalidEntry> {
     match &*logs.sink {
         "" | "stderr" | "stdout" => {}
         "file" if logs.path.is_empty() => {
-            return refuse("path must be specified when using file type access logs");
+            return reject("path must be specified when using file type access logs");
         }
         "file" => {}
-        other => return refuse(format!("invalid access log type: {other}")),
+        other => return reject(format!("invalid access log type: {other}")),
     }
     if !logs.json_format.is_empty() && !logs.text_format.is_empty() {
-        return refuse("cannot specify both access log JSONFormat and TextFormat");
+        return reject("cannot specify both access log JSONFormat and TextFormat");
     }
     if &*logs.sink != "file" && !logs.path.is_empty() {
-        return refuse("path is only valid for file type access logs");
+        return reject("path is only valid for file type access logs");
     }
     if logs.json_format.is_empty() {
         return Ok(());
     }
     serde_json::from_str::<serde::de::IgnoredAny>(&logs.json_format)
         .map(drop)
-        .or_else(|error| refuse(format!("invalid access log json for JSON format: {error}")))
+        .or_else(|error| reject(format!("invalid access log json for JSON format: {error}")))
 }

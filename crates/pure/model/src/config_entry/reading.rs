@@ -13,14 +13,14 @@ use crate::{Str, Timestamp};
 pub(super) fn members<T>(
     fields: &mut Fields<'_, '_>,
     name: &'static str,
-    more: &mut Vec<Problem>,
+    problems: &mut Vec<Problem>,
     mut read: impl FnMut(&mut Fields<'_, '_>) -> T,
 ) -> BTreeMap<Str, T> {
     let mut members = BTreeMap::new();
     let Some((path, value)) = fields.take(name) else { return members };
-    for object in maps(&path, value, more) {
+    for object in maps(&path, value, problems) {
         for (key, value) in object {
-            let member = read_object(&format!("{path}.{key}"), value, more, &mut read);
+            let member = read_object(&format!("{path}.{key}"), value, problems, &mut read);
             members.insert(Str::from(key.as_str()), member);
         }
     }
@@ -34,11 +34,11 @@ pub(super) fn members<T>(
 pub(super) fn opaque(
     fields: &mut Fields<'_, '_>,
     name: &'static str,
-    more: &mut Vec<Problem>,
+    problems: &mut Vec<Problem>,
 ) -> Option<Map<String, Value>> {
     let (path, value) = fields.take(name)?;
     let mut object = Map::new();
-    for map in maps(&path, value, more) {
+    for map in maps(&path, value, problems) {
         for (key, value) in map {
             let value = match value {
                 Value::Array(items) if items.len() == 1 => without_blocks(&items[0]),
@@ -68,14 +68,14 @@ fn without_blocks(value: &Value) -> Value {
 fn maps<'a>(
     path: &str,
     value: &'a Value,
-    more: &mut Vec<Problem>,
+    problems: &mut Vec<Problem>,
 ) -> impl Iterator<Item = &'a Map<String, Value>> + use<'a> {
     let list = match value {
         Value::Array(items) => items.as_slice(),
         single => std::slice::from_ref(single),
     };
     if let Some(other) = list.iter().find(|item| !item.is_object()) {
-        more.push(Problem::kind(path, "an object", other));
+        problems.push(Problem::kind(path, "an object", other));
     }
     list.iter().filter_map(Value::as_object)
 }
@@ -84,12 +84,12 @@ fn maps<'a>(
 pub(super) fn time(
     fields: &mut Fields<'_, '_>,
     name: &'static str,
-    more: &mut Vec<Problem>,
+    problems: &mut Vec<Problem>,
 ) -> Option<Timestamp> {
     let (path, value) = fields.take(name)?;
     let time = value.as_str().and_then(|text| syntax::gotime::parse_rfc3339(text).ok());
     if time.is_none() {
-        more.push(Problem::kind(&path, "a time in RFC 3339", value));
+        problems.push(Problem::kind(&path, "a time in RFC 3339", value));
     }
     time.map(Timestamp)
 }
@@ -101,18 +101,18 @@ pub(super) fn flag(fields: &mut Fields<'_, '_>, name: &'static str) -> bool {
 
 /// Reads an optional number.
 pub(super) fn number<N: FromStr>(fields: &mut Fields<'_, '_>, name: &'static str) -> Option<N> {
-    fields.number::<Given<N>>(name).0
+    fields.number::<Optional<N>>(name).0
 }
 
-struct Given<N>(Option<N>);
+struct Optional<N>(Option<N>);
 
-impl<N> Default for Given<N> {
+impl<N> Default for Optional<N> {
     fn default() -> Self {
         Self(None)
     }
 }
 
-impl<N: FromStr> FromStr for Given<N> {
+impl<N: FromStr> FromStr for Optional<N> {
     type Err = N::Err;
 
     fn from_str(text: &str) -> Result<Self, N::Err> {

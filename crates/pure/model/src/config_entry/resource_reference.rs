@@ -19,7 +19,7 @@ settings! {
 
 impl ResourceReference {
     /// Sets the kind if it is empty.
-    pub(super) fn default_to(&mut self, kind: &str) {
+    pub(super) fn set_default_kind(&mut self, kind: &str) {
         if self.kind.is_empty() {
             self.kind = kind.into();
         }

@@ -22,7 +22,7 @@ use super::{
     envoy_extension::{extension_problems, read_extensions},
     proxy_settings::ProxySettings,
     read_tail,
-    refusal::{meta_problems, refuse, refuse_all},
+    validation::{meta_problems, reject, reject_all},
 };
 use crate::{Str, catalog::EnvoyExtension, shape};
 
@@ -77,7 +77,7 @@ pub struct ServiceDefaults {
 }
 
 impl ServiceDefaults {
-    pub(super) fn read(fields: &mut Fields<'_, '_>, more: &mut Vec<Problem>) -> Self {
+    pub(super) fn read(fields: &mut Fields<'_, '_>, problems: &mut Vec<Problem>) -> Self {
         Self {
             name: fields.text("Name"),
             protocol: fields.text("Protocol"),
@@ -90,7 +90,7 @@ impl ServiceDefaults {
             local_request_timeout_ms: fields.number("LocalRequestTimeoutMs"),
             balance_inbound_connections: fields.text("BalanceInboundConnections"),
             rate_limits: fields.nested("RateLimits", RateLimits::read),
-            envoy_extensions: read_extensions(fields, more),
+            envoy_extensions: read_extensions(fields, problems),
             meta: read_tail(fields),
             tenancy: EntryTenancy::read(fields),
             create_index: 0,
@@ -104,18 +104,18 @@ impl ServiceDefaults {
             upstreams.normalise();
         }
         match &*self.name {
-            "" => return refuse("Name is required"),
+            "" => return reject("Name is required"),
             "*" => {
-                return refuse(
+                return reject(
                     "service-defaults name must be the name of a service, and not a wildcard",
                 );
             }
             _ => {}
         }
         let mut problems = meta_problems(&self.meta);
-        if !is_balance(&self.balance_inbound_connections) {
-            let given = &self.balance_inbound_connections;
-            problems.push(format!("invalid value for balance_inbound_connections: {given}"));
+        if !is_balance_strategy(&self.balance_inbound_connections) {
+            let strategy = &self.balance_inbound_connections;
+            problems.push(format!("invalid value for balance_inbound_connections: {strategy}"));
         }
         if !matches!(&*self.protocol, "" | "http" | "http2" | "grpc" | "tcp") {
             let note = whitespace::note(&self.protocol);
@@ -126,7 +126,7 @@ impl ServiceDefaults {
                 "UpstreamConfig and Destination are mutually exclusive for service defaults"
                     .to_owned(),
             );
-            return refuse_all(&problems);
+            return reject_all(&problems);
         }
         problems.extend(self.upstream_config.iter().flat_map(UpstreamConfiguration::problems));
         problems.extend(self.destination.iter().flat_map(Destination::problems));
@@ -138,11 +138,11 @@ impl ServiceDefaults {
         }
         problems.extend(extension_problems(&self.envoy_extensions));
         self.proxy.check()?;
-        refuse_all(&problems)
+        reject_all(&problems)
     }
 }
 
 /// Returns `true` if `text` is a valid connection balancing strategy.
-fn is_balance(text: &str) -> bool {
+fn is_balance_strategy(text: &str) -> bool {
     matches!(text, "" | "exact_balance")
 }

@@ -13,14 +13,14 @@ use serde::{Deserialize, Serialize};
 
 pub use jwt::{JwtClaim, JwtProvider, JwtRequirement};
 pub(super) use permission::METHODS;
-pub use permission::{HeaderPermission, HttpPermission, Permission};
+pub use permission::{HeaderPermission, HttpPermission, IntentionPermission};
 pub use source::{Action, Source};
 
 use syntax::decoder::{Fields, Problem};
 
 use super::{
     EntryTenancy, InvalidEntry, read_tail,
-    refusal::{check_meta, refuse},
+    validation::{check_meta, reject},
 };
 use crate::Str;
 
@@ -57,10 +57,10 @@ impl ServiceIntentions {
         all.flat_map(|jwt| &jwt.providers).map(|provider| &provider.name).collect()
     }
 
-    pub(super) fn read(fields: &mut Fields<'_, '_>, more: &mut Vec<Problem>) -> Self {
+    pub(super) fn read(fields: &mut Fields<'_, '_>, problems: &mut Vec<Problem>) -> Self {
         Self {
             name: fields.text("Name"),
-            sources: fields.objects("Sources", |fields| Source::read(fields, more)),
+            sources: fields.objects("Sources", |fields| Source::read(fields, problems)),
             jwt: fields.nested("JWT", JwtRequirement::read),
             meta: read_tail(fields),
             tenancy: EntryTenancy::read(fields),
@@ -76,15 +76,15 @@ impl ServiceIntentions {
         // Sort first: indexes in error messages refer to the sorted list.
         self.sources.sort_by_key(|source| Reverse(source.precedence));
         if self.name.is_empty() {
-            return refuse("Name is required");
+            return reject("Name is required");
         }
         if let Some(text) = partial_wildcard(&self.name) {
-            return refuse(format!("Name: {text}"));
+            return reject(format!("Name: {text}"));
         }
         self.jwt.as_ref().map_or(Ok(()), JwtRequirement::check)?;
         check_meta(&self.meta)?;
         if self.sources.is_empty() {
-            return refuse("At least one source is required");
+            return reject("At least one source is required");
         }
         let mut seen = BTreeSet::new();
         for (i, source) in self.sources.iter().enumerate() {
@@ -96,7 +96,7 @@ impl ServiceIntentions {
                     peer => format!("peer({peer:?}) "),
                 };
                 let name = &*source.name;
-                return refuse(format!("Sources[{i}] defines {peer}{name:?} more than once"));
+                return reject(format!("Sources[{i}] defines {peer}{name:?} more than once"));
             }
         }
         Ok(())
@@ -105,13 +105,13 @@ impl ServiceIntentions {
 
 /// Returns the precedence of an intention. Exact names rank above wildcards.
 fn precedence(namespace: &str, source: &str, destination: &str) -> u8 {
-    let of_names = match (source == "*", destination == "*") {
+    let base = match (source == "*", destination == "*") {
         (false, false) => 9,
         (true, false) => 8,
         (false, true) => 6,
         (true, true) => 5,
     };
-    if namespace == "*" { of_names - 1 } else { of_names }
+    if namespace == "*" { base - 1 } else { base }
 }
 
 fn partial_wildcard(name: &str) -> Option<&'static str> {

@@ -25,7 +25,7 @@ use syntax::decoder::{Fields, Problem};
 use super::{
     EntryTenancy, InvalidEntry, read_tail,
     reading::members,
-    refusal::{check_meta, refuse},
+    validation::{check_meta, reject},
 };
 use crate::{Str, shape, stored_times::duration_text};
 
@@ -67,13 +67,13 @@ pub struct ServiceResolver {
 }
 
 impl ServiceResolver {
-    pub(super) fn read(fields: &mut Fields<'_, '_>, more: &mut Vec<Problem>) -> Self {
+    pub(super) fn read(fields: &mut Fields<'_, '_>, problems: &mut Vec<Problem>) -> Self {
         Self {
             name: fields.text("Name"),
             default_subset: fields.text("DefaultSubset"),
-            subsets: members(fields, "Subsets", more, Subset::read),
+            subsets: members(fields, "Subsets", problems, Subset::read),
             redirect: fields.nested("Redirect", Redirect::read),
-            failover: members(fields, "Failover", more, Failover::read),
+            failover: members(fields, "Failover", problems, Failover::read),
             prioritize_by_locality: fields
                 .nested("PrioritizeByLocality", PrioritizeByLocality::read),
             connect_timeout: fields.duration("ConnectTimeout").unwrap_or_default(),
@@ -88,7 +88,7 @@ impl ServiceResolver {
 
     pub(super) fn normalise(&self) -> Result<(), InvalidEntry> {
         if self.name.is_empty() {
-            return refuse("Name is required");
+            return reject("Name is required");
         }
         check_meta(&self.meta)?;
         for (name, subset) in &self.subsets {
@@ -96,7 +96,7 @@ impl ServiceResolver {
         }
         if !self.default_subset.is_empty() && !self.has_subset(&self.default_subset) {
             let name = &*self.default_subset;
-            return refuse(format!("DefaultSubset {name:?} is not a valid subset"));
+            return reject(format!("DefaultSubset {name:?} is not a valid subset"));
         }
         if let Some(preference) = &self.prioritize_by_locality {
             preference.check()?;
@@ -111,7 +111,7 @@ impl ServiceResolver {
             [("ConnectTimeout", self.connect_timeout), ("RequestTimeout", self.request_timeout)];
         for (name, timeout) in timeouts {
             if timeout < GoDuration::ZERO {
-                return refuse(format!("Bad {name} '{timeout}', must be >= 0"));
+                return reject(format!("Bad {name} '{timeout}', must be >= 0"));
             }
         }
         self.load_balancer.as_ref().map_or(Ok(()), LoadBalancer::check)
@@ -129,8 +129,8 @@ impl ServiceResolver {
 
     /// Returns `true` if `service` is this service (or empty) and `subset` is not defined. Subsets
     /// of other services are not checked here.
-    fn lacks(&self, service: &str, subset: &str) -> bool {
-        let own = service.is_empty() || service == &*self.name;
-        !subset.is_empty() && own && !self.has_subset(subset)
+    fn lacks_subset(&self, service: &str, subset: &str) -> bool {
+        let is_this_service = service.is_empty() || service == &*self.name;
+        !subset.is_empty() && is_this_service && !self.has_subset(subset)
     }
 }

@@ -7,9 +7,9 @@ use syntax::duration::GoDuration;
 
 use super::{
     HeaderModifiers, InvalidEntry,
-    refusal::{check_meta, refuse},
     service_intentions::METHODS,
     settings::{entry, settings},
+    validation::{check_meta, reject},
 };
 use crate::{Nullable, Str, shape::is_zero, stored_times::duration_text};
 
@@ -128,12 +128,12 @@ impl ServiceRouter {
             }
         }
         if self.name.is_empty() {
-            return refuse("Name is required");
+            return reject("Name is required");
         }
         check_meta(&self.meta)?;
         for (i, route) in self.routes.iter().enumerate() {
             if let Some(problem) = route.problem() {
-                return refuse(format!("Route[{i}] {problem}"));
+                return reject(format!("Route[{i}] {problem}"));
             }
         }
         Ok(())
@@ -146,15 +146,18 @@ impl ServiceRoute {
         if let Some(problem) = http.and_then(HttpRouteMatch::problem) {
             return Some(problem);
         }
-        let to = self.destination.as_ref()?;
+        let destination = self.destination.as_ref()?;
         let has_path =
             http.is_some_and(|http| !http.path_exact.is_empty() || !http.path_prefix.is_empty());
-        if !to.prefix_rewrite.is_empty() && !has_path {
+        if !destination.prefix_rewrite.is_empty() && !has_path {
             let text = "cannot make use of PrefixRewrite without configuring either PathExact or \
                         PathPrefix";
             return Some(text.to_owned());
         }
-        let unknown = to.retry_on.iter().find(|word| !RETRY_CONDITIONS.contains(&&***word))?;
+        let unknown = destination
+            .retry_on
+            .iter()
+            .find(|condition| !RETRY_CONDITIONS.contains(&&***condition))?;
         Some(format!("contains an invalid retry condition: {:?}", &**unknown))
     }
 }
@@ -166,29 +169,30 @@ impl HttpRouteMatch {
                 return Some(format!("{name} doesn't start with '/': {:?}", &**path));
             }
         }
-        if count([&self.path_exact, &self.path_prefix, &self.path_regex]) > 1 {
+        if count_non_empty([&self.path_exact, &self.path_prefix, &self.path_regex]) > 1 {
             let text = "should only contain at most one of PathExact, PathPrefix, or PathRegex";
             return Some(text.to_owned());
         }
         for (j, header) in self.header.iter().enumerate() {
             let RouteHeader { exact, prefix, suffix, regex, .. } = header;
-            let asked = count([exact, prefix, suffix, regex]) + usize::from(header.present);
+            let matcher_count =
+                count_non_empty([exact, prefix, suffix, regex]) + usize::from(header.present);
             if header.name.is_empty() {
                 return Some(format!("Header[{j}] missing required Name field"));
             }
-            if asked != 1 {
+            if matcher_count != 1 {
                 return Some(format!(
                     "Header[{j}] should only contain one of Present, Exact, Prefix, Suffix, or Regex"
                 ));
             }
         }
         for (j, parameter) in self.query_param.iter().enumerate() {
-            let asked =
-                count([&parameter.exact, &parameter.regex]) + usize::from(parameter.present);
+            let matcher_count = count_non_empty([&parameter.exact, &parameter.regex])
+                + usize::from(parameter.present);
             if parameter.name.is_empty() {
                 return Some(format!("QueryParam[{j}] missing required Name field"));
             }
-            if asked != 1 {
+            if matcher_count != 1 {
                 return Some(format!(
                     "QueryParam[{j}] should only contain one of Present, Exact, or Regex"
                 ));
@@ -207,6 +211,6 @@ impl HttpRouteMatch {
     }
 }
 
-fn count<const N: usize>(texts: [&Str; N]) -> usize {
+fn count_non_empty<const N: usize>(texts: [&Str; N]) -> usize {
     texts.iter().filter(|text| !text.is_empty()).count()
 }

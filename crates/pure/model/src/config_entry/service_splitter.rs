@@ -8,8 +8,8 @@ pub use weight::Weight;
 
 use super::{
     HeaderModifiers, InvalidEntry,
-    refusal::{check_meta, refuse},
     settings::{entry, settings},
+    validation::{check_meta, reject},
 };
 use crate::{
     Str,
@@ -45,11 +45,11 @@ settings! {
 impl ServiceSplitter {
     pub(super) fn normalise(&self) -> Result<(), InvalidEntry> {
         if self.name.is_empty() {
-            return refuse("Name is required");
+            return reject("Name is required");
         }
         check_meta(&self.meta)?;
         if self.splits.is_empty() {
-            return refuse("no splits configured");
+            return reject("no splits configured");
         }
         let mut seen = BTreeSet::new();
         for split in &self.splits {
@@ -60,7 +60,7 @@ impl ServiceSplitter {
             let is_plain = split.request_headers.is_none() && split.response_headers.is_none();
             if is_plain && !seen.insert((&**service, subset, namespace, partition)) {
                 let service = &**service;
-                return refuse(format!(
+                return reject(format!(
                     "split destination occurs more than once: service={service:?}, subset={subset:?}, \
                      namespace={namespace:?}, partition={partition:?}"
                 ));
@@ -70,6 +70,6 @@ impl ServiceSplitter {
         if sum == 100.0 {
             return Ok(());
         }
-        refuse(format!("the sum of all split weights must be 100, not {sum:.6}"))
+        reject(format!("the sum of all split weights must be 100, not {sum:.6}"))
     }
 }

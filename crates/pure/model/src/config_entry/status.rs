@@ -45,7 +45,7 @@ impl Setting for Status {
 
 impl Condition {
     /// Compares two conditions, ignoring their transition times.
-    fn says_what(&self, other: &Self) -> bool {
+    fn eq_ignoring_time(&self, other: &Self) -> bool {
         let last_transition_time = self.last_transition_time;
         *self == Self { last_transition_time, ..other.clone() }
     }
@@ -72,9 +72,9 @@ impl ConfigEntry {
     }
 
     /// Copies the status from `stored`, the entry that this one replaces.
-    pub fn keep_status_of(&mut self, stored: &Self) {
-        if let (Some(status), Some(kept)) = (self.status_mut(), stored.status()) {
-            status.clone_from(kept);
+    pub fn copy_status_from(&mut self, stored: &Self) {
+        if let (Some(status), Some(stored_status)) = (self.status_mut(), stored.status()) {
+            status.clone_from(stored_status);
         }
     }
 
@@ -87,7 +87,7 @@ impl ConfigEntry {
     ) -> Option<Self> {
         let before = &self.status()?.conditions;
         for condition in &mut conditions {
-            let old = before.iter().find(|old| old.says_what(condition));
+            let old = before.iter().find(|old| old.eq_ignoring_time(condition));
             condition.last_transition_time = old.map_or(Some(now), |old| old.last_transition_time);
         }
         if *before == conditions {

@@ -2,9 +2,9 @@
 
 use super::{
     InvalidEntry, ResourceReference, Status,
-    refusal::{check_meta, refuse},
     resource_reference::parents_problem,
     settings::{entry, settings},
+    validation::{check_meta, reject},
 };
 use crate::{Nullable, Str, shape::is_zero};
 
@@ -33,12 +33,12 @@ settings! {
 
 impl TcpRoute {
     pub(super) fn normalise(&mut self) -> Result<(), InvalidEntry> {
-        self.parents.iter_mut().for_each(|parent| parent.default_to("api-gateway"));
+        self.parents.iter_mut().for_each(|parent| parent.set_default_kind("api-gateway"));
         if self.services.len() > 1 {
-            return refuse("tcp-route currently only supports one service");
+            return reject("tcp-route currently only supports one service");
         }
         if let Some(problem) = parents_problem(&self.parents) {
-            return refuse(problem);
+            return reject(problem);
         }
         check_meta(&self.meta)
     }

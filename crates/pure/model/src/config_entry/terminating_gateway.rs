@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use super::{
     InvalidEntry,
-    refusal::{check_meta, refuse},
     settings::{entry, settings},
+    validation::{check_meta, reject},
 };
 use crate::{Nullable, Str, shape::is_zero};
 
@@ -46,22 +46,22 @@ impl TerminatingGateway {
         for service in &*self.services {
             let name = &*service.name;
             if name.is_empty() {
-                return refuse("Service name cannot be blank.");
+                return reject("Service name cannot be blank.");
             }
             if &*service.namespace == "*" {
-                return refuse(
+                return reject(
                     "Wildcard namespace is not supported for terminating gateway services",
                 );
             }
             if !seen.insert((&*service.partition, &*service.namespace, name)) {
-                return refuse(format!(
+                return reject(format!(
                     "Service {name:?} was specified more than once within a namespace"
                 ));
             }
-            let given = [&service.ca_file, &service.cert_file, &service.key_file]
+            let files_set = [&service.ca_file, &service.cert_file, &service.key_file]
                 .map(|file| !file.is_empty());
-            if matches!(given, [_, true, false] | [_, false, true] | [false, true, true]) {
-                return refuse(format!(
+            if matches!(files_set, [_, true, false] | [_, false, true] | [false, true, true]) {
+                return reject(format!(
                     "Service {name:?} must have a CertFile, CAFile, and KeyFile specified for TLS origination"
                 ));
             }

@@ -4,11 +4,11 @@ mod any_input;
 mod gateways;
 mod mesh_rules;
 mod permissions;
-mod printing;
 mod proxies;
 mod resolver;
 mod routing;
 mod samples;
+mod serialization;
 mod shapes;
 
 use serde_json::{Value, json};
@@ -45,12 +45,12 @@ fn entry(json: Value) -> ConfigEntry {
 }
 
 /// Returns the validation error of an entry.
-fn refusal(json: Value) -> String {
+fn validation_error(json: Value) -> String {
     ConfigEntry::decode(&json).unwrap().normalise().unwrap_err().to_string()
 }
 
 /// Formats `reasons` as a multi-error list.
-fn list(reasons: &[&str]) -> String {
+fn error_list(reasons: &[&str]) -> String {
     let reasons: Vec<String> = reasons.iter().map(|reason| (*reason).to_owned()).collect();
     format_errors(&reasons)
 }
@@ -137,33 +137,34 @@ fn validation_errors_match_consul() {
         "Sources[1] defines \"a\" more than once"
     );
     assert_eq!(
-        refusal(json!({"Kind": "exported-services", "Name": "other"})),
+        validation_error(json!({"Kind": "exported-services", "Name": "other"})),
         "exported-services Name must be \"default\""
     );
 }
 
 #[test]
 fn export_errors_match_consul() {
-    let export =
-        |services: Value| refusal(json!({"Kind": "exported-services", "Services": services}));
-    let to = |consumers: Value| export(json!([{"Name": "web", "Consumers": consumers}]));
+    let export = |services: Value| {
+        validation_error(json!({"Kind": "exported-services", "Services": services}))
+    };
+    let export_to = |consumers: Value| export(json!([{"Name": "web", "Consumers": consumers}]));
     assert_eq!(
-        to(json!([{"Peer": "east"}, {"Partition": "*"}])),
+        export_to(json!([{"Peer": "east"}, {"Partition": "*"}])),
         "Services[0].Consumers[1]: exporting to all partitions (wildcard) is not supported"
     );
     assert_eq!(
-        to(json!([{"sameness_group": "g"}, {"Partition": "p"}])),
+        export_to(json!([{"sameness_group": "g"}, {"Partition": "p"}])),
         "Services[0].Consumers[0]: sameness-groups are an enterprise-only feature"
     );
     assert_eq!(
-        to(json!([{"Peer": "east", "Partition": "default"}])),
+        export_to(json!([{"Peer": "east", "Partition": "default"}])),
         "Services[0].Consumers[0]: must define at most one of Peer, Partition, or SamenessGroup"
     );
     assert_eq!(
-        to(json!([{"Peer": "*"}])),
+        export_to(json!([{"Peer": "*"}])),
         "Services[0].Consumers[0]: exporting to all peers (wildcard) is not supported"
     );
-    assert_eq!(to(json!([])), "Services[0]: must have at least one consumer");
+    assert_eq!(export_to(json!([])), "Services[0]: must have at least one consumer");
     assert_eq!(
         export(json!([{"Consumers": [{"Peer": "east"}]}])),
         "Services[0]: service name cannot be empty"
@@ -187,18 +188,18 @@ fn every_kind_enforces_meta_limits() {
             json.insert("Name".to_owned(), "web".into());
         }
         assert_eq!(
-            refusal(json.into()),
+            validation_error(json.into()),
             "1 error occurred:\n\t* Meta value for key \"a\" exceeds maximum length 512\n\n",
             "{kind}"
         );
     }
     let many: serde_json::Map<_, _> = (0..65).map(|i| (format!("k{i}"), "".into())).collect();
-    let text = refusal(json!({"Kind": "mesh", "Meta": many}));
+    let text = validation_error(json!({"Kind": "mesh", "Meta": many}));
     assert!(text.contains("\t* Meta exceeds maximum element count 64\n"), "{text}");
 }
 
 #[test]
 fn unknown_kind_error_mentions_stray_space() {
-    let refused = ConfigEntry::decode(&json!({"Kind": "mesh "})).unwrap_err();
-    assert!(refused.to_string().contains("(with a space at its"), "{refused}");
+    let error = ConfigEntry::decode(&json!({"Kind": "mesh "})).unwrap_err();
+    assert!(error.to_string().contains("(with a space at its"), "{error}");
 }

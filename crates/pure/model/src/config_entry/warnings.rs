@@ -26,8 +26,8 @@ impl ConfigEntry {
         vec![warning]
     }
     /// Returns a warning if the entry, or some of its settings, is stored but has no effect.
-    pub fn without_effect(&self) -> Option<String> {
-        let missing = match self {
+    pub fn no_effect_warning(&self) -> Option<String> {
+        let reason = match self {
             Self::ServiceRouter(_) => "requests are not routed by path, header or method",
             Self::ServiceSplitter(_) => "traffic is not split by weight",
             Self::JwtIssuer(_) => "JWTs are not verified",
@@ -40,6 +40,6 @@ impl ConfigEntry {
             | Self::TerminatingGateway(_) => "this version runs no such gateway",
             _ => return self.ignored_settings(),
         };
-        Some(format!("{} {:?} is stored and has no effect: {missing}", self.kind(), &**self.name()))
+        Some(format!("{} {:?} is stored and has no effect: {reason}", self.kind(), &**self.name()))
     }
 }

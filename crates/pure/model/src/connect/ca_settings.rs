@@ -14,7 +14,7 @@ use crate::{Secret, Str, stored_times::duration_text};
 
 /// Placeholder returned instead of an operator-supplied private key. Writing it back keeps the
 /// stored key.
-pub const KEPT_KEY: &str = "(kept)";
+pub const KEY_PLACEHOLDER: &str = "(kept)";
 
 /// Config key whose value is returned as the provider's `State`, as in Consul. The built-in CA has
 /// no other provider state.
@@ -23,11 +23,12 @@ pub const CA_STATE: &str = "test_state";
 const MAX_PER_SECOND: &str = "CSRMaxPerSecond";
 const MAX_CONCURRENT: &str = "CSRMaxConcurrent";
 /// Consul's default for `CSRMaxPerSecond`.
-const USUAL_RATE: f64 = 50.0;
+const DEFAULT_MAX_PER_SECOND: f64 = 50.0;
 
 const HOUR: i64 = 3600;
 /// Minimum and maximum leaf certificate TTL.
-const LEAF_TTL: [GoDuration; 2] = [GoDuration::from_secs(HOUR), GoDuration::from_secs(8760 * HOUR)];
+const LEAF_TTL_RANGE: [GoDuration; 2] =
+    [GoDuration::from_secs(HOUR), GoDuration::from_secs(8760 * HOUR)];
 const MIN_INTERMEDIATE_TTL: GoDuration = GoDuration::from_secs(3 * HOUR);
 
 /// Key algorithm and size of a root.
@@ -59,12 +60,12 @@ pub struct CaSettings {
     pub root_cert_ttl: GoDuration,
     /// `PrivateKeyType` and `PrivateKeyBits` of a generated key.
     pub key_kind: CaKeyKind,
-    /// `PrivateKey`: an operator-supplied PEM key, or [`KEPT_KEY`].
+    /// `PrivateKey`: an operator-supplied PEM key, or [`KEY_PLACEHOLDER`].
     pub private_key: Option<Secret<String>>,
     /// `RootCert`: the PEM certificate for the operator-supplied key.
     pub root_cert: Option<String>,
     /// The configuration as stored and returned: the given values under their canonical names, with
-    /// [`KEPT_KEY`] in place of a private key.
+    /// [`KEY_PLACEHOLDER`] in place of a private key.
     pub config: BTreeMap<Str, Value>,
 }
 
@@ -76,7 +77,7 @@ pub enum SigningLimit {
     /// Maximum rate, in evenly spaced signatures per second.
     PerSecond(f64),
     /// Maximum number of concurrent signing operations.
-    AtATime(u32),
+    Concurrent(u32),
 }
 
 /// Invalid CA settings.
@@ -105,19 +106,19 @@ pub enum CaSettingsError {
 }
 
 impl CaKeyKind {
-    fn of(kind: &Str, bits: u32) -> Result<Self, CaSettingsError> {
-        let refused = |why| Err(CaSettingsError::KeyKind(kind.clone(), bits, why));
+    fn parse(kind: &Str, bits: u32) -> Result<Self, CaSettingsError> {
+        let unsupported = |reason| Err(CaSettingsError::KeyKind(kind.clone(), bits, reason));
         match (&**kind, bits) {
             ("" | "ec", 0 | 256) => Ok(Self::P256),
             ("" | "ec", 384) => Ok(Self::P384),
             ("" | "ec", 521) => Ok(Self::P521),
             // Consul accepts P-224, but no RFC 8446 implementation can verify with it.
-            ("" | "ec", 224) => refused("TLS 1.3 has no P-224; use 256, 384 or 521"),
-            ("" | "ec", _) => refused("an \"ec\" key must have 256, 384 or 521 bits"),
+            ("" | "ec", 224) => unsupported("TLS 1.3 has no P-224; use 256, 384 or 521"),
+            ("" | "ec", _) => unsupported("an \"ec\" key must have 256, 384 or 521 bits"),
             ("rsa", 0 | 2048) => Ok(Self::Rsa2048),
             ("rsa", 4096) => Ok(Self::Rsa4096),
-            ("rsa", _) => refused("an \"rsa\" key must have 2048 or 4096 bits"),
-            _ => refused("the type must be \"ec\" or \"rsa\""),
+            ("rsa", _) => unsupported("an \"rsa\" key must have 2048 or 4096 bits"),
+            _ => unsupported("the type must be \"ec\" or \"rsa\""),
         }
     }
 
@@ -178,16 +179,16 @@ impl CaSettings {
         if let Some(problem) = problems.into_iter().next() {
             return Err(problem.into());
         }
-        let config = shown(config, &settings);
-        Self { key_kind: CaKeyKind::of(&kind, bits)?, config, ..settings }.checked()
+        let config = redacted_config(config, &settings);
+        Self { key_kind: CaKeyKind::parse(&kind, bits)?, config, ..settings }.validated()
     }
 
     /// Returns the signing limit: `CSRMaxPerSecond`, or `CSRMaxConcurrent` if that is 0.
     pub fn signing_limit(&self) -> SigningLimit {
-        let rate = self.number(MAX_PER_SECOND).unwrap_or(USUAL_RATE);
+        let rate = self.number(MAX_PER_SECOND).unwrap_or(DEFAULT_MAX_PER_SECOND);
         match self.number(MAX_CONCURRENT) {
             _ if rate > 0.0 => SigningLimit::PerSecond(rate),
-            Some(places @ 1..) => SigningLimit::AtATime(places),
+            Some(limit @ 1..) => SigningLimit::Concurrent(limit),
             _ => SigningLimit::None,
         }
     }
@@ -207,7 +208,7 @@ impl CaSettings {
 
     /// Returns the configuration with defaults filled in. `key` is the type and size of the active
     /// root's key.
-    pub fn in_force(&self, key: (&str, u32)) -> BTreeMap<Str, Value> {
+    pub fn effective_config(&self, key: (&str, u32)) -> BTreeMap<Str, Value> {
         let mut config = self.config.clone();
         let ttls = [
             ("IntermediateCertTTL", self.intermediate_cert_ttl),
@@ -225,12 +226,12 @@ impl CaSettings {
         config
     }
 
-    fn checked(self) -> Result<Self, CaSettingsError> {
+    fn validated(self) -> Result<Self, CaSettingsError> {
         let (leaf, intermediate) = (self.leaf_cert_ttl, self.intermediate_cert_ttl);
         if self.private_key.is_none() && self.root_cert.is_some() {
             return Err(CaSettingsError::RootWithoutKey);
         }
-        if leaf < LEAF_TTL[0] || leaf > LEAF_TTL[1] {
+        if leaf < LEAF_TTL_RANGE[0] || leaf > LEAF_TTL_RANGE[1] {
             return Err(CaSettingsError::LeafTtl(leaf));
         }
         if intermediate < MIN_INTERMEDIATE_TTL || intermediate.0 < 3 * leaf.0 {
@@ -258,7 +259,7 @@ fn text(fields: &mut Fields<'_, '_>, name: &'static str) -> Option<String> {
     (!text.is_empty()).then(|| text.to_string())
 }
 
-fn shown(config: &Value, settings: &CaSettings) -> BTreeMap<Str, Value> {
+fn redacted_config(config: &Value, settings: &CaSettings) -> BTreeMap<Str, Value> {
     const NAMES: [&str; 11] = [
         MAX_CONCURRENT,
         MAX_PER_SECOND,
@@ -273,18 +274,18 @@ fn shown(config: &Value, settings: &CaSettings) -> BTreeMap<Str, Value> {
         CA_STATE,
     ];
     let mut problems = Vec::new();
-    let mut fields = Fields::of("", config, &mut problems);
-    let mut shown = BTreeMap::new();
+    let mut fields = Fields::new("", config, &mut problems);
+    let mut redacted = BTreeMap::new();
     for name in NAMES {
         let Some((_, value)) = fields.take(name) else { continue };
         let value = match name {
-            "PrivateKey" => settings.private_key.as_ref().map_or("", |_| KEPT_KEY).into(),
+            "PrivateKey" => settings.private_key.as_ref().map_or("", |_| KEY_PLACEHOLDER).into(),
             "RootCert" => settings.root_cert.as_deref().unwrap_or_default().into(),
             _ => value.clone(),
         };
-        shown.insert(name.into(), value);
+        redacted.insert(name.into(), value);
     }
-    shown
+    redacted
 }
 
 /// Returns the stored configuration of a cluster with default CA settings.

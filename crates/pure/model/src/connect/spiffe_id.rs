@@ -36,7 +36,8 @@ impl SpiffeId {
         if path.is_empty() {
             return host.find('.').filter(|dot| *dot > 0).map(|_| Self::Other);
         }
-        let parts: Vec<String> = path.split('/').skip(1).map(decoded).collect::<Option<_>>()?;
+        let parts: Vec<String> =
+            path.split('/').skip(1).map(percent_decode).collect::<Option<_>>()?;
         if parts.iter().any(String::is_empty) {
             return None;
         }
@@ -63,7 +64,7 @@ impl SpiffeId {
 }
 
 /// Percent-decodes one path segment.
-fn decoded(part: &str) -> Option<String> {
+fn percent_decode(part: &str) -> Option<String> {
     // `percent_decode_str` passes malformed escapes through; Consul rejects them.
     let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
     if !part.split('%').skip(1).all(is_escape) {

@@ -48,7 +48,7 @@ pub enum IntentionChange {
 
 /// An error applying an [`IntentionChange`]. The messages match Consul's.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum IntentionRefusal {
+pub enum IntentionError {
     /// An intention with this source and destination already exists.
     #[error("duplicate intention found: {caller} => {destination}")]
     Duplicate { caller: Str, destination: Str },
@@ -56,16 +56,16 @@ pub enum IntentionRefusal {
     #[error(
         "cannot use legacy intention API to edit intentions with a destination of {0:?} after editing them via a service-intentions config entry"
     )]
-    Edited(Str),
+    NotLegacy(Str),
     /// An update named an unknown UUID.
     #[error("Cannot modify non-existent intention: '{0}'")]
-    Unknown(Str),
+    UpdateNotFound(Str),
     /// A delete named an unknown UUID.
     #[error("Cannot delete non-existent intention: {0:?}")]
-    Gone(Str),
+    DeleteNotFound(Str),
     /// The destination of an intention is immutable.
     #[error("Cannot modify Destination partition/namespace/name for an intention once it exists.")]
-    OtherDestination,
+    DestinationChanged,
     /// Entry metadata cannot be changed through a single intention.
     #[error("Meta must not be specified; write it into the service-intentions config entry")]
     Meta,
@@ -91,23 +91,24 @@ impl IntentionChange {
     pub fn destination<'e>(
         &self,
         entries: impl IntoIterator<Item = &'e ConfigEntry>,
-    ) -> Result<Service, IntentionRefusal> {
-        let with_id = |id: &str| unsorted(entries).find(|one| one.has_id(id));
+    ) -> Result<Service, IntentionError> {
+        let with_id = |id: &str| unsorted(entries).find(|intention| intention.has_id(id));
         match self {
             Self::Create { destination, .. }
             | Self::Put { destination, .. }
             | Self::Delete { destination, .. } => Ok(destination.clone()),
             Self::Update { destination, source, .. } => {
                 let id = &source.legacy_id;
-                let stored = with_id(id).ok_or_else(|| IntentionRefusal::Unknown(id.clone()))?;
+                let stored =
+                    with_id(id).ok_or_else(|| IntentionError::UpdateNotFound(id.clone()))?;
                 match stored.destination() == *destination {
                     true => Ok(destination.clone()),
-                    false => Err(IntentionRefusal::OtherDestination),
+                    false => Err(IntentionError::DestinationChanged),
                 }
             }
             Self::DeleteId { id, .. } => {
                 let stored = with_id(id).as_ref().map(Intention::destination);
-                stored.ok_or_else(|| IntentionRefusal::Gone(id.clone()))
+                stored.ok_or_else(|| IntentionError::DeleteNotFound(id.clone()))
             }
         }
     }
@@ -118,19 +119,19 @@ impl IntentionChange {
         &self,
         old: Option<&ServiceIntentions>,
         now: Timestamp,
-    ) -> Result<Option<ServiceIntentions>, IntentionRefusal> {
+    ) -> Result<Option<ServiceIntentions>, IntentionError> {
         let changed = match self {
             Self::Create { destination, source } => create(destination, source, old, now)?,
             Self::Update { source, .. } => Some(update(source, old, now)?),
             Self::Put { destination, source, meta } => {
                 // Clients may echo the stored metadata.
                 if !meta.is_empty() && old.is_none_or(|old| old.meta != *meta) {
-                    return Err(IntentionRefusal::Meta);
+                    return Err(IntentionError::Meta);
                 }
                 Some(put(destination, source, old))
             }
-            Self::Delete { caller, .. } => without(old, |entry| place_of(entry, caller)),
-            Self::DeleteId { id, .. } => without(old, |entry| place_of_id(entry, id)),
+            Self::Delete { caller, .. } => remove_source(old, |entry| position_of(entry, caller)),
+            Self::DeleteId { id, .. } => remove_source(old, |entry| position_of_id(entry, id)),
         };
         changed.map(normalised).transpose()
     }
@@ -141,17 +142,17 @@ fn create(
     source: &Source,
     old: Option<&ServiceIntentions>,
     now: Timestamp,
-) -> Result<Option<ServiceIntentions>, IntentionRefusal> {
+) -> Result<Option<ServiceIntentions>, IntentionError> {
     let mut entry = old.cloned().unwrap_or_else(|| empty(destination));
-    if place_of_id(&entry, &source.legacy_id).is_some() {
+    if position_of_id(&entry, &source.legacy_id).is_some() {
         // A retried request: the UUID is generated only once.
         return Ok(None);
     }
-    if place_of(&entry, &Caller::of(source, &entry.tenancy)).is_some() {
+    if position_of(&entry, &Caller::from_source(source, &entry.tenancy)).is_some() {
         return Err(duplicate(source, &entry));
     }
     if entry.sources.iter().any(|source| source.legacy_id.is_empty()) {
-        return Err(IntentionRefusal::Edited(destination.name.clone()));
+        return Err(IntentionError::NotLegacy(destination.name.clone()));
     }
     let times = (Some(now), Some(now));
     let mut source = source.clone();
@@ -164,15 +165,15 @@ fn update(
     source: &Source,
     old: Option<&ServiceIntentions>,
     now: Timestamp,
-) -> Result<ServiceIntentions, IntentionRefusal> {
-    let absent = || IntentionRefusal::Unknown(source.legacy_id.clone());
-    let mut entry = old.cloned().ok_or_else(absent)?;
-    let at = place_of_id(&entry, &source.legacy_id).ok_or_else(absent)?;
-    let same_caller = place_of(&entry, &Caller::of(source, &entry.tenancy));
+) -> Result<ServiceIntentions, IntentionError> {
+    let not_found = || IntentionError::UpdateNotFound(source.legacy_id.clone());
+    let mut entry = old.cloned().ok_or_else(not_found)?;
+    let at = position_of_id(&entry, &source.legacy_id).ok_or_else(not_found)?;
+    let same_caller = position_of(&entry, &Caller::from_source(source, &entry.tenancy));
     if same_caller.is_some_and(|other| other != at) {
         return Err(duplicate(source, &entry));
     }
-    let stored = entry.sources.get_mut(at).ok_or_else(absent)?;
+    let stored = entry.sources.get_mut(at).ok_or_else(not_found)?;
     *stored = Source {
         legacy_id: stored.legacy_id.clone(),
         legacy_create_time: stored.legacy_create_time,
@@ -188,43 +189,45 @@ fn put(
     old: Option<&ServiceIntentions>,
 ) -> ServiceIntentions {
     let mut entry = old.cloned().unwrap_or_else(|| empty(destination));
-    match place_of(&entry, &Caller::of(source, &entry.tenancy)) {
+    match position_of(&entry, &Caller::from_source(source, &entry.tenancy)) {
         Some(at) => entry.sources.splice(at..=at, [source.clone()]).for_each(drop),
         None => entry.sources.push(source.clone()),
     }
     entry
 }
 
-fn without(
+fn remove_source(
     old: Option<&ServiceIntentions>,
-    place: impl FnOnce(&ServiceIntentions) -> Option<usize>,
+    find: impl FnOnce(&ServiceIntentions) -> Option<usize>,
 ) -> Option<ServiceIntentions> {
     let mut entry = old?.clone();
-    let at = place(&entry)?;
+    let at = find(&entry)?;
     entry.sources.remove(at);
     Some(entry)
 }
 
 /// Applies [`ConfigEntry::normalise`] while preserving the legacy fields that it would clear.
-pub fn normalised(mut entry: ServiceIntentions) -> Result<ServiceIntentions, IntentionRefusal> {
+pub fn normalised(mut entry: ServiceIntentions) -> Result<ServiceIntentions, IntentionError> {
     if entry.sources.is_empty() {
         return Ok(entry);
     }
     let mut before: BTreeMap<Caller, Source> = BTreeMap::new();
-    for source in entry.sources.iter_mut().filter(|source| is_of_old_api(source)) {
-        before.entry(Caller::of(source, &entry.tenancy)).or_insert_with(|| source.clone());
+    for source in entry.sources.iter_mut().filter(|source| has_legacy_fields(source)) {
+        before.entry(Caller::from_source(source, &entry.tenancy)).or_insert_with(|| source.clone());
         source.legacy_meta.clear();
     }
     let mut entry = ConfigEntry::ServiceIntentions(entry);
-    entry.normalise().map_err(|error| IntentionRefusal::Invalid(error.to_string()))?;
+    entry.normalise().map_err(|error| IntentionError::Invalid(error.to_string()))?;
     let ConfigEntry::ServiceIntentions(mut entry) = entry else {
-        return Err(IntentionRefusal::Invalid("the entry changed its kind".to_owned()));
+        return Err(IntentionError::Invalid("the entry changed its kind".to_owned()));
     };
     for source in &mut entry.sources {
         if before.is_empty() {
             break;
         }
-        let Some(old) = before.remove(&Caller::of(source, &entry.tenancy)) else { continue };
+        let Some(old) = before.remove(&Caller::from_source(source, &entry.tenancy)) else {
+            continue;
+        };
         source.legacy_id = old.legacy_id;
         source.legacy_meta = old.legacy_meta;
         source.legacy_create_time = old.legacy_create_time;
@@ -233,23 +236,23 @@ pub fn normalised(mut entry: ServiceIntentions) -> Result<ServiceIntentions, Int
     Ok(entry)
 }
 
-fn is_of_old_api(source: &Source) -> bool {
+fn has_legacy_fields(source: &Source) -> bool {
     !source.legacy_id.is_empty()
         || !source.legacy_meta.is_empty()
         || source.legacy_create_time.or(source.legacy_update_time).is_some()
 }
 
-fn place_of(entry: &ServiceIntentions, caller: &Caller) -> Option<usize> {
+fn position_of(entry: &ServiceIntentions, caller: &Caller) -> Option<usize> {
     entry.sources.iter().position(|source| caller.is_exactly(source, &entry.tenancy))
 }
 
-fn place_of_id(entry: &ServiceIntentions, id: &str) -> Option<usize> {
+fn position_of_id(entry: &ServiceIntentions, id: &str) -> Option<usize> {
     entry.sources.iter().position(|source| source.legacy_id.eq_ignore_ascii_case(id))
 }
 
-fn duplicate(source: &Source, entry: &ServiceIntentions) -> IntentionRefusal {
+fn duplicate(source: &Source, entry: &ServiceIntentions) -> IntentionError {
     let (caller, destination) = (source.name.clone(), entry.name.clone());
-    IntentionRefusal::Duplicate { caller, destination }
+    IntentionError::Duplicate { caller, destination }
 }
 
 fn empty(destination: &Service) -> ServiceIntentions {
@@ -258,7 +261,7 @@ fn empty(destination: &Service) -> ServiceIntentions {
         sources: Vec::new(),
         jwt: None,
         meta: BTreeMap::new(),
-        tenancy: EntryTenancy::of(&destination.tenancy),
+        tenancy: EntryTenancy::from_tenancy(&destination.tenancy),
         create_index: 0,
         modify_index: 0,
     }
@@ -285,12 +288,12 @@ mod tests {
     }
 
     fn put(name: &str, action: &str) -> IntentionChange {
-        let (destination, source) = (Service::plain("db"), source(name, action, ""));
+        let (destination, source) = (Service::in_default_tenancy("db"), source(name, action, ""));
         IntentionChange::Put { destination, source, meta: BTreeMap::new() }
     }
 
     fn create(name: &str, id: &str) -> IntentionChange {
-        let (destination, source) = (Service::plain("db"), source(name, "allow", id));
+        let (destination, source) = (Service::in_default_tenancy("db"), source(name, "allow", id));
         IntentionChange::Create { destination, source }
     }
 
@@ -314,15 +317,19 @@ mod tests {
         let decides = |entry: ServiceIntentions| {
             let entries = [ConfigEntry::ServiceIntentions(entry)];
             let all = by_precedence(&entries);
-            super::super::deciding(&all, &Service::plain("web"), &Service::plain("db"))
-                .map(|one| one.allows())
+            super::super::find_match(
+                &all,
+                &Service::in_default_tenancy("web"),
+                &Service::in_default_tenancy("db"),
+            )
+            .map(|one| one.allows())
         };
         assert_eq!((decides(two), decides(again)), (Some(false), Some(true)));
     }
 
     #[test]
     fn adding_a_source_takes_linear_time() {
-        let made = |sources: usize| {
+        let cost = |sources: usize| {
             let mut entry = applied(None, &put("web", "deny")).unwrap();
             // Legacy fields are restored per source, which must not be quadratic.
             let source = Source { legacy_id: "u-1".into(), ..entry.sources[0].clone() };
@@ -336,14 +343,15 @@ mod tests {
             );
             callers_made::count() - before
         };
-        assert!(made(1_000) <= 10 * made(100), "{} {}", made(1_000), made(100));
+        assert!(cost(1_000) <= 10 * cost(100), "{} {}", cost(1_000), cost(100));
     }
 
     #[test]
     fn deleting_last_source_leaves_empty_entry() {
         let one = applied(None, &put("web", "deny")).unwrap();
-        let caller = Caller { peer: "".into(), service: Service::plain("web") };
-        let delete = IntentionChange::Delete { caller, destination: Service::plain("db") };
+        let caller = Caller { peer: "".into(), service: Service::in_default_tenancy("web") };
+        let delete =
+            IntentionChange::Delete { caller, destination: Service::in_default_tenancy("db") };
         assert_eq!(applied(Some(&one), &delete).unwrap().sources, []);
         assert_eq!(applied(None, &delete), None);
     }
@@ -353,11 +361,11 @@ mod tests {
         let one = applied(None, &create("web", "u-1")).unwrap();
         assert_eq!(one.sources[0].legacy_create_time, Some(NOW));
         assert_eq!(applied(Some(&one), &create("web", "u-1")), None);
-        let refused = create("web", "u-2").apply(Some(&one), NOW).unwrap_err();
-        assert_eq!(refused.to_string(), "duplicate intention found: web => db");
+        let error = create("web", "u-2").apply(Some(&one), NOW).unwrap_err();
+        assert_eq!(error.to_string(), "duplicate intention found: web => db");
         let written = applied(None, &put("api", "allow")).unwrap();
-        let refused = create("web", "u-2").apply(Some(&written), NOW).unwrap_err();
-        assert_eq!(refused, IntentionRefusal::Edited("db".into()));
+        let error = create("web", "u-2").apply(Some(&written), NOW).unwrap_err();
+        assert_eq!(error, IntentionError::NotLegacy("db".into()));
     }
 
     #[test]
@@ -367,36 +375,39 @@ mod tests {
         let entries = [ConfigEntry::ServiceIntentions(two.clone())];
         let update = |destination: &str, name: &str, id: &str| IntentionChange::Update {
             partition: "default".into(),
-            destination: Service::plain(destination),
+            destination: Service::in_default_tenancy(destination),
             source: source(name, "deny", id),
         };
         let change = update("db", "shop", "U-1");
-        assert_eq!(change.destination(&entries), Ok(Service::plain("db")));
+        assert_eq!(change.destination(&entries), Ok(Service::in_default_tenancy("db")));
         let later = Timestamp(2_000);
         let changed = change.apply(Some(&two), later).unwrap().unwrap();
         let shop = changed.sources.iter().find(|source| &*source.name == "shop").unwrap();
         assert_eq!((&*shop.legacy_id, shop.legacy_create_time), ("u-1", Some(NOW)));
         assert_eq!(shop.legacy_update_time, Some(later));
-        let refusal = |change: IntentionChange| change.destination(&entries).unwrap_err();
-        assert_eq!(refusal(update("db", "x", "u-9")), IntentionRefusal::Unknown("u-9".into()));
-        assert_eq!(refusal(update("cache", "x", "u-1")), IntentionRefusal::OtherDestination);
+        let rejection = |change: IntentionChange| change.destination(&entries).unwrap_err();
+        assert_eq!(
+            rejection(update("db", "x", "u-9")),
+            IntentionError::UpdateNotFound("u-9".into())
+        );
+        assert_eq!(rejection(update("cache", "x", "u-1")), IntentionError::DestinationChanged);
         let gone = IntentionChange::DeleteId { partition: "default".into(), id: "u-9".into() };
-        assert_eq!(refusal(gone), IntentionRefusal::Gone("u-9".into()));
+        assert_eq!(rejection(gone), IntentionError::DeleteNotFound("u-9".into()));
         let clash = update("db", "api", "u-1").apply(Some(&two), later).unwrap_err();
-        assert!(matches!(clash, IntentionRefusal::Duplicate { .. }));
+        assert!(matches!(clash, IntentionError::Duplicate { .. }));
     }
 
     #[test]
     fn meta_may_be_echoed_but_not_changed() {
         let put = |meta: &[(&str, &str)]| IntentionChange::Put {
-            destination: Service::plain("db"),
+            destination: Service::in_default_tenancy("db"),
             source: source("web", "allow", ""),
             meta: meta.iter().map(|(key, value)| ((*key).into(), (*value).into())).collect(),
         };
         let mut stored = applied(None, &put(&[])).unwrap();
         stored.meta.insert("team".into(), "red".into());
         assert!(put(&[("team", "red")]).apply(Some(&stored), NOW).is_ok());
-        let refused = put(&[("team", "blue")]).apply(Some(&stored), NOW).unwrap_err();
-        assert_eq!(refused, IntentionRefusal::Meta);
+        let error = put(&[("team", "blue")]).apply(Some(&stored), NOW).unwrap_err();
+        assert_eq!(error, IntentionError::Meta);
     }
 }

@@ -5,7 +5,7 @@
 mod known_entries;
 mod upstreams;
 
-pub use known_entries::KnownEntries;
+pub use known_entries::CachedEntries;
 use serde_json::{Map, Value};
 use upstreams::fill_upstreams;
 
@@ -28,10 +28,10 @@ pub fn merged(entries: &impl Entries, service: &NodeService) -> Option<NodeServi
     let tenancy = Tenancy { partition, namespace };
     let defaults = Defaults {
         global: entries.proxy_defaults(&tenancy.partition),
-        own: entries.service_defaults(&tenancy, name),
+        service: entries.service_defaults(&tenancy, name),
     };
     let mut service = service.clone();
-    let general = defaults.settings();
+    let central = defaults.settings();
     let registered = ProxySettings {
         mode: service.proxy.mode.clone(),
         transparent_proxy: service.proxy.transparent_proxy.clone(),
@@ -39,11 +39,11 @@ pub fn merged(entries: &impl Entries, service: &NodeService) -> Option<NodeServi
         expose: service.proxy.expose.clone(),
         ..ProxySettings::default()
     };
-    let settings = registered.or(&general);
+    let settings = registered.or(&central);
     let is_transparent = &*settings.mode == "transparent";
     fill_upstreams(entries, &defaults, &tenancy, &mut service.proxy, is_transparent);
     let proxy = &mut service.proxy;
-    fill(&mut proxy.config, &defaults.config());
+    merge_defaults(&mut proxy.config, &defaults.config());
     proxy.mode = settings.mode;
     proxy.transparent_proxy = settings.transparent_proxy;
     proxy.mesh_gateway = settings.mesh_gateway;
@@ -58,29 +58,29 @@ pub fn merged(entries: &impl Entries, service: &NodeService) -> Option<NodeServi
 /// The config entries that apply to one service's proxies.
 struct Defaults<'e> {
     global: Option<&'e ProxyDefaults>,
-    own: Option<&'e ServiceDefaults>,
+    service: Option<&'e ServiceDefaults>,
 }
 
 impl Defaults<'_> {
     /// Returns the `service-defaults` settings, falling back to `proxy-defaults`.
     fn settings(&self) -> ProxySettings {
         let global = self.global.map(|global| global.proxy.clone()).unwrap_or_default();
-        self.own.map_or_else(|| global.clone(), |own| own.proxy.or(&global))
+        self.service.map_or_else(|| global.clone(), |service| service.proxy.or(&global))
     }
 
     /// Returns the opaque `proxy-defaults` config, overlaid with the equivalent typed fields of
     /// `service-defaults`.
     fn config(&self) -> Map<String, Value> {
         let mut config = self.global.and_then(|global| global.config.clone()).unwrap_or_default();
-        let Some(own) = self.own else { return config };
+        let Some(service) = self.service else { return config };
         let texts = [
-            ("protocol", &own.protocol),
-            ("balance_inbound_connections", &own.balance_inbound_connections),
+            ("protocol", &service.protocol),
+            ("balance_inbound_connections", &service.balance_inbound_connections),
         ];
         let numbers = [
-            ("max_inbound_connections", own.max_inbound_connections),
-            ("local_connect_timeout_ms", own.local_connect_timeout_ms),
-            ("local_request_timeout_ms", own.local_request_timeout_ms),
+            ("max_inbound_connections", service.max_inbound_connections),
+            ("local_connect_timeout_ms", service.local_connect_timeout_ms),
+            ("local_request_timeout_ms", service.local_request_timeout_ms),
         ];
         let texts = texts.into_iter().filter(|(_, text)| !text.is_empty());
         config.extend(texts.map(|(key, text)| (key.to_owned(), Value::from(&**text))));
@@ -92,39 +92,44 @@ impl Defaults<'_> {
     /// Returns the extensions of `proxy-defaults`, followed by those of `service-defaults`.
     fn extensions(&self) -> Vec<EnvoyExtension> {
         let global = self.global.into_iter().flat_map(|global| &global.envoy_extensions);
-        let own = self.own.into_iter().flat_map(|own| &own.envoy_extensions);
-        let known = |extension: &EnvoyExtension| EnvoyExtension {
+        let service_extensions = self
+            .service
+            .into_iter()
+            .flat_map(|service_extensions| &service_extensions.envoy_extensions);
+        let without_constraints = |extension: &EnvoyExtension| EnvoyExtension {
             name: extension.name.clone(),
             required: extension.required,
             arguments: extension.arguments.clone(),
             ..EnvoyExtension::default()
         };
-        global.chain(own).map(known).collect()
+        global.chain(service_extensions).map(without_constraints).collect()
     }
 }
 
-fn fill_access_logs(proxy: &mut ConnectProxy, general: &AccessLogs) {
-    let own = &mut proxy.access_logs;
-    own.enabled |= general.enabled;
-    own.disable_listener_logs |= general.disable_listener_logs;
-    for (text, general) in [
-        (&mut own.sink, &general.sink),
-        (&mut own.path, &general.path),
-        (&mut own.json_format, &general.json_format),
-        (&mut own.text_format, &general.text_format),
+fn fill_access_logs(proxy: &mut ConnectProxy, defaults: &AccessLogs) {
+    let logs = &mut proxy.access_logs;
+    logs.enabled |= defaults.enabled;
+    logs.disable_listener_logs |= defaults.disable_listener_logs;
+    for (text, defaults) in [
+        (&mut logs.sink, &defaults.sink),
+        (&mut logs.path, &defaults.path),
+        (&mut logs.json_format, &defaults.json_format),
+        (&mut logs.text_format, &defaults.text_format),
     ] {
         if text.is_empty() {
-            *text = general.clone();
+            *text = defaults.clone();
         }
     }
 }
 
 /// Recursively copies values from `defaults` into keys that are missing or zero in `config`.
-fn fill(config: &mut Map<String, Value>, general: &Map<String, Value>) {
-    for (key, value) in general {
+fn merge_defaults(config: &mut Map<String, Value>, defaults: &Map<String, Value>) {
+    for (key, value) in defaults {
         match (config.get_mut(key), value) {
-            (Some(Value::Object(own)), Value::Object(general)) => fill(own, general),
-            (Some(own), _) if !is_nothing(own) => {}
+            (Some(Value::Object(current)), Value::Object(defaults)) => {
+                merge_defaults(current, defaults)
+            }
+            (Some(current), _) if !is_zero_json(current) => {}
             _ => {
                 config.insert(key.clone(), value.clone());
             }
@@ -132,7 +137,7 @@ fn fill(config: &mut Map<String, Value>, general: &Map<String, Value>) {
     }
 }
 
-fn is_nothing(value: &Value) -> bool {
+fn is_zero_json(value: &Value) -> bool {
     match value {
         Value::Null => true,
         Value::Bool(flag) => !flag,

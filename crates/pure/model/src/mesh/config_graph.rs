@@ -2,7 +2,7 @@
 //!
 //! [`check_change`] runs on every write and delete. It recompiles the discovery chains that the
 //! change can affect and validates them against intentions, exports and gateways, using Consul's
-//! error messages. [`settle`] computes the `Status` of API gateways and their routes from the full
+//! error messages. [`reconcile_gateway_status`] computes the `Status` of API gateways and their routes from the full
 //! set of entries.
 
 mod binding;
@@ -11,7 +11,7 @@ mod exports;
 mod gateways;
 mod links;
 
-pub use binding::settle;
+pub use binding::reconcile_gateway_status;
 pub use change::{broken_chains, check_change};
 pub use gateways::check_ingress;
 pub use links::{Links, linked_services, reaches_gateway_route};

@@ -30,12 +30,12 @@ pub use graph::{
     Chain, ChainFailover, ChainNode, ChainResolver, ChainRoute, ChainSplit, ChainTarget,
 };
 pub use overrides::Overrides;
-pub(crate) use reach::related;
+pub(crate) use reach::resolver_services;
 pub use reach::resolvers;
-pub(crate) use request::chain_of;
-pub use request::{ChainRequest, NoChain};
+pub(crate) use request::compile_for_validation;
+pub use request::{ChainError, ChainRequest};
 pub use service_id::ServiceId;
-pub(crate) use step::{routed, split};
+pub(crate) use step::{router_services, split};
 
 pub use crate::config_entry::is_http_like;
 use crate::config_entry::{ProxyDefaults, ServiceDefaults};
@@ -46,9 +46,9 @@ pub const TCP: &str = "tcp";
 /// Returns the lowercased protocol of a service. If it has `service-defaults`, these decide,
 /// defaulting to `tcp`; otherwise `proxy-defaults` does.
 pub fn protocol(service: Option<&ServiceDefaults>, global: Option<&ProxyDefaults>) -> String {
-    let general = || global.map_or("", ProxyDefaults::protocol);
-    let said = service.map_or_else(general, |service| &*service.protocol);
-    if said.is_empty() { TCP.to_owned() } else { said.to_ascii_lowercase() }
+    let global_protocol = || global.map_or("", ProxyDefaults::protocol);
+    let configured = service.map_or_else(global_protocol, |service| &*service.protocol);
+    if configured.is_empty() { TCP.to_owned() } else { configured.to_ascii_lowercase() }
 }
 
 #[cfg(test)]

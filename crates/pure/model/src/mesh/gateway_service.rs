@@ -62,17 +62,25 @@ pub struct GatewayService {
 
 /// Returns the services listed in an ingress or terminating gateway entry, possibly including
 /// [`ANY_SERVICE`]. Empty for other kinds.
-pub fn behind_gateway(entry: &ConfigEntry) -> Vec<ServiceId> {
+pub fn gateway_service_ids(entry: &ConfigEntry) -> Vec<ServiceId> {
     match entry {
         ConfigEntry::IngressGateway(entry) => {
-            let own = ServiceId::beside(&entry.tenancy, &entry.name);
-            let all = entry.listeners.iter().flat_map(|listener| listener.services.iter());
-            all.map(|to| own.or(&to.partition, &to.namespace, &to.name)).collect()
+            let gateway_id = ServiceId::in_tenancy(&entry.tenancy, &entry.name);
+            let services = entry.listeners.iter().flat_map(|listener| listener.services.iter());
+            services
+                .map(|linked| {
+                    gateway_id.with_overrides(&linked.partition, &linked.namespace, &linked.name)
+                })
+                .collect()
         }
         ConfigEntry::TerminatingGateway(entry) => {
-            let own = ServiceId::beside(&entry.tenancy, &entry.name);
-            let all = entry.services.iter();
-            all.map(|to| own.or(&to.partition, &to.namespace, &to.name)).collect()
+            let gateway_id = ServiceId::in_tenancy(&entry.tenancy, &entry.name);
+            let services = entry.services.iter();
+            services
+                .map(|linked| {
+                    gateway_id.with_overrides(&linked.partition, &linked.namespace, &linked.name)
+                })
+                .collect()
         }
         _ => Vec::new(),
     }
@@ -80,11 +88,11 @@ pub fn behind_gateway(entry: &ConfigEntry) -> Vec<ServiceId> {
 
 impl GatewayService {
     /// Returns one row per service listed in a gateway entry. Empty for other kinds.
-    pub fn named_by(entry: &ConfigEntry) -> Vec<Self> {
+    pub fn from_entry(entry: &ConfigEntry) -> Vec<Self> {
         let (create_index, modify_index) = entry.indexes();
         let mut rows = match entry {
-            ConfigEntry::IngressGateway(entry) => Self::behind(entry),
-            ConfigEntry::TerminatingGateway(entry) => Self::beyond(entry),
+            ConfigEntry::IngressGateway(entry) => Self::from_ingress(entry),
+            ConfigEntry::TerminatingGateway(entry) => Self::from_terminating(entry),
             _ => Vec::new(),
         };
         for row in &mut rows {
@@ -93,33 +101,38 @@ impl GatewayService {
         rows
     }
 
-    fn behind(entry: &IngressGateway) -> Vec<Self> {
-        let own = ServiceId::beside(&entry.tenancy, &entry.name);
-        let all = entry.listeners.iter();
-        let all = all.flat_map(|listener| listener.services.iter().map(move |to| (listener, to)));
-        let row = |(listener, to): (&IngressListener, &IngressService)| Self {
-            gateway: own.clone().into(),
-            service: own.or(&to.partition, &to.namespace, &to.name).into(),
+    fn from_ingress(entry: &IngressGateway) -> Vec<Self> {
+        let gateway_id = ServiceId::in_tenancy(&entry.tenancy, &entry.name);
+        let services = entry.listeners.iter();
+        let services = services
+            .flat_map(|listener| listener.services.iter().map(move |linked| (listener, linked)));
+        let row = |(listener, linked): (&IngressListener, &IngressService)| Self {
+            gateway: gateway_id.clone().into(),
+            service: gateway_id
+                .with_overrides(&linked.partition, &linked.namespace, &linked.name)
+                .into(),
             gateway_kind: INGRESS_GATEWAY.into(),
             port: listener.port,
             protocol: listener.protocol.clone(),
-            hosts: to.hosts.to_vec(),
+            hosts: linked.hosts.to_vec(),
             ..Self::default()
         };
-        all.map(row).collect()
+        services.map(row).collect()
     }
 
-    fn beyond(entry: &TerminatingGateway) -> Vec<Self> {
-        let own = ServiceId::beside(&entry.tenancy, &entry.name);
-        let row = |to: &LinkedService| Self {
-            gateway: own.clone().into(),
-            service: own.or(&to.partition, &to.namespace, &to.name).into(),
+    fn from_terminating(entry: &TerminatingGateway) -> Vec<Self> {
+        let gateway_id = ServiceId::in_tenancy(&entry.tenancy, &entry.name);
+        let row = |linked: &LinkedService| Self {
+            gateway: gateway_id.clone().into(),
+            service: gateway_id
+                .with_overrides(&linked.partition, &linked.namespace, &linked.name)
+                .into(),
             gateway_kind: TERMINATING_GATEWAY.into(),
-            ca_file: to.ca_file.clone(),
-            cert_file: to.cert_file.clone(),
-            key_file: to.key_file.clone(),
-            sni: to.sni.clone(),
-            auto_host_rewrite: !to.disable_auto_host_rewrite,
+            ca_file: linked.ca_file.clone(),
+            cert_file: linked.cert_file.clone(),
+            key_file: linked.key_file.clone(),
+            sni: linked.sni.clone(),
+            auto_host_rewrite: !linked.disable_auto_host_rewrite,
             ..Self::default()
         };
         entry.services.iter().map(row).collect()
@@ -131,7 +144,7 @@ impl GatewayService {
     }
 
     /// Expands a wildcard row for the service `name`.
-    pub fn for_one(&self, name: &Str) -> Self {
+    pub fn expand_wildcard(&self, name: &Str) -> Self {
         let service = ServiceName { name: name.clone(), ..self.service.clone() };
         Self { service, from_wildcard: true, ..self.clone() }
     }

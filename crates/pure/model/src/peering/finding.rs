@@ -51,11 +51,11 @@ pub enum Finding {
     /// Services are exported to a peer name that has no peering.
     NoPeering { exported: Vec<Str>, meant: Option<Str> },
     /// Some exported services are not registered.
-    ExportsNothing { of: usize, services: Vec<Misnamed> },
+    ExportsNothing { of: usize, services: Vec<UnregisteredService> },
     /// Exported services have no healthy instance.
-    ExportsCritical { of: usize, services: Vec<SickService> },
+    ExportsCritical { of: usize, services: Vec<UnhealthyService> },
     /// Imported services have no healthy instance.
-    ImportsCritical { of: usize, services: Vec<SickService> },
+    ImportsCritical { of: usize, services: Vec<UnhealthyService> },
     /// Exported services have sidecars, but no intention allows any of the peer's services to reach
     /// them. This may be intended.
     NobodyMayCall { services: Vec<Str> },
@@ -67,7 +67,7 @@ pub enum Finding {
 /// An exported name that matches no registered service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub struct Misnamed {
+pub struct UnregisteredService {
     pub name: Str,
     /// A registered service with a similar name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -77,16 +77,16 @@ pub struct Misnamed {
 /// A service without healthy instances.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub struct SickService {
+pub struct UnhealthyService {
     pub name: Str,
     /// Its instances, all critical. Empty if it has none.
-    pub instances: Vec<SickInstance>,
+    pub instances: Vec<UnhealthyInstance>,
 }
 
 /// A critical instance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub struct SickInstance {
+pub struct UnhealthyInstance {
     pub node: Str,
     pub address: Str,
     /// The failing checks. Imported checks have no output.

@@ -17,10 +17,10 @@ pub const INDEX: &str = "x-consul-peer-index";
 pub const TROUBLE: &str = "x-consul-peer-trouble";
 
 /// Number of the verification request sent for `?verify`.
-pub const ASKED: &str = "x-consul-peer-asked";
+pub const VERIFY_REQUESTED: &str = "x-consul-peer-asked";
 
 /// Highest verification request number that the peer has responded to.
-pub const ANSWERED: &str = "x-consul-peer-answered";
+pub const VERIFY_COMPLETED: &str = "x-consul-peer-answered";
 
 /// `true` if each side has received everything the other exports, otherwise `false`.
 pub const SYNCED: &str = "x-consul-peer-synced";

@@ -1,13 +1,13 @@
 //! Validation of peering names.
 
 use crate::label::is_label;
-use crate::shown;
+use crate::sanitize_name;
 
 /// A name that is not a lowercase DNS label of at most 63 bytes.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{} is not a valid peer name: a valid peering name must consist of lower case alphanumeric characters or '-', and must start and end with an alphanumeric character",
-    shown(.0)
+    sanitize_name(.0)
 )]
 pub struct InvalidPeerName(pub String);
 

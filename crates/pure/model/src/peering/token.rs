@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use syntax::decoder::{Fields, is_spelling_of};
 
-use crate::{Secret, shown};
+use crate::{Secret, sanitize_name};
 
 /// A decoded peering token. Only [`PeeringToken::encode`] serializes the secret.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
@@ -49,7 +49,7 @@ pub enum TokenError {
     #[error(
         "failed to decode token: illegal base64 data at input byte {0}: it ends too early; copy the whole token again"
     )]
-    Cut(usize),
+    Truncated(usize),
     /// The input includes quotes from a shell command or web page.
     #[error(
         "failed to decode token: illegal base64 data at input byte {0}: the token is in quotes; leave them out"
@@ -64,7 +64,7 @@ pub enum TokenError {
     #[error(
         "failed to decode token: illegal base64 data at input byte {0}: this is not a peering token; generate one with `consul peering generate-token` in the other cluster"
     )]
-    Foreign(usize),
+    NotAToken(usize),
     /// The input looks like a JWT.
     #[error(
         "failed to decode token: illegal base64 data at input byte {0}: this looks like a JWT, not a peering token; generate one with `consul peering generate-token`"
@@ -76,7 +76,7 @@ pub enum TokenError {
     #[error("peering token server addresses value is empty")]
     NoAddresses,
     /// An address without a host or a port.
-    #[error("{} is not a valid peering server address", shown(.0))]
+    #[error("{} is not a valid peering server address", sanitize_name(.0))]
     Address(String),
     /// The token has CA roots but no TLS server name.
     #[error("peering token server name value is empty")]
@@ -112,9 +112,9 @@ impl PeeringToken {
         let unquoted = text.strip_prefix('"').and_then(|text| text.strip_suffix('"'));
         let text = unquoted.unwrap_or(text).chars();
         let text: String = text.filter(|c| !matches!(c, '\r' | '\n')).collect();
-        let bytes = STANDARD.decode(&text).map_err(|error| instead(&text, &error))?;
-        let value: Value =
-            serde_json::from_slice(&bytes).map_err(|error| TokenError::Json(place(&error)))?;
+        let bytes = STANDARD.decode(&text).map_err(|error| classify_decode_error(&text, &error))?;
+        let value: Value = serde_json::from_slice(&bytes)
+            .map_err(|error| TokenError::Json(describe_json_error(&error)))?;
         Self::read(&value)
     }
 
@@ -123,7 +123,7 @@ impl PeeringToken {
             .as_object()
             .is_some_and(|map| map.keys().any(|key| is_spelling_of(key, "Remote")));
         let mut problems = Vec::new();
-        let mut fields = Fields::of("", value, &mut problems);
+        let mut fields = Fields::new("", value, &mut problems);
         let strings = |list: Vec<crate::Str>| list.iter().map(ToString::to_string).collect();
         let token = Self {
             ca: strings(fields.texts("CA")),
@@ -145,9 +145,9 @@ impl PeeringToken {
                     .unwrap_or_default()
             }),
         };
-        let wrong =
+        let type_error =
             problems.iter().find(|p| !matches!(p, syntax::decoder::Problem::Unknown { .. }));
-        match wrong {
+        match type_error {
             Some(problem) => Err(TokenError::Json(problem.to_string())),
             None => Ok(token),
         }
@@ -194,31 +194,33 @@ pub fn is_server_address(address: &str) -> bool {
 }
 
 /// Classifies input that is not valid base64, to give a helpful error.
-fn instead(text: &str, error: &DecodeError) -> TokenError {
-    let (at, is_cut) = match error {
+fn classify_decode_error(text: &str, error: &DecodeError) -> TokenError {
+    let (at, is_truncated) = match error {
         DecodeError::InvalidByte(at, _) => (*at, false),
         DecodeError::InvalidLastSymbol(at, _) => (*at, true),
         DecodeError::InvalidLength(_) | DecodeError::InvalidPadding => (text.len(), true),
     };
     let extension = text.rsplit_once('.').map_or("", |(_, extension)| extension);
-    let is_name = (1..6).contains(&extension.len())
-        || ["/", "~", "./", "../"].iter().any(|beginning| text.starts_with(beginning));
+    let is_file_name = (1..6).contains(&extension.len())
+        || ["/", "~", "./", "../"].iter().any(|prefix| text.starts_with(prefix));
     // Tokens and JWTs both start with the base64 of `{"`, but a JWT has three parts.
     match text.starts_with("eyJ") {
         true if text.split('.').count() == 3 => TokenError::Jwt(at),
-        true if is_cut => TokenError::Cut(at),
+        true if is_truncated => TokenError::Truncated(at),
         true => TokenError::Base64(at),
         false if text.starts_with(['"', '\'', '“', '”', '„', '‘', '’']) => {
             TokenError::Quoted(at)
         }
         // Longer input is unlikely to be a file name.
-        false if is_name && text.len() < 256 && !text.contains(' ') => TokenError::FileName(at),
-        false => TokenError::Foreign(at),
+        false if is_file_name && text.len() < 256 && !text.contains(' ') => {
+            TokenError::FileName(at)
+        }
+        false => TokenError::NotAToken(at),
     }
 }
 
 /// Describes the position of a JSON error without quoting the content.
-fn place(error: &serde_json::Error) -> String {
+fn describe_json_error(error: &serde_json::Error) -> String {
     if error.is_eof() {
         "it ends too early".to_owned()
     } else {

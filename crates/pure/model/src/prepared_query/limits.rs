@@ -3,7 +3,7 @@
 use syntax::duration::{DurationError, GoDuration};
 
 use super::{PreparedQuery, TemplateError};
-use crate::{Str, acl::REDACTED, catalog::MetaError, catalog::validate_wanted_meta};
+use crate::{Str, acl::REDACTED, catalog::MetaError, catalog::validate_meta_filter};
 
 /// An invalid prepared query. The messages match Consul's.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -41,19 +41,19 @@ impl PreparedQuery {
         if self.token.expose() == REDACTED {
             return Err(InvalidQuery::RedactedToken);
         }
-        let (wanted, failover) = (&self.service, &self.service.failover);
-        if wanted.service.is_empty() {
+        let (service, failover) = (&self.service, &self.service.failover);
+        if service.service.is_empty() {
             return Err(InvalidQuery::NoService);
         }
         if failover.nearest_n < 0 {
             return Err(InvalidQuery::NearestN(failover.nearest_n));
         }
-        let names_datacenters = failover.nearest_n > 0 || !failover.datacenters.is_empty();
-        if names_datacenters && !failover.targets.is_empty() {
+        let has_datacenters = failover.nearest_n > 0 || !failover.datacenters.is_empty();
+        if has_datacenters && !failover.targets.is_empty() {
             return Err(InvalidQuery::Targets);
         }
-        validate_wanted_meta(&wanted.node_meta)?;
-        if !wanted.sameness_group.is_empty() {
+        validate_meta_filter(&service.node_meta)?;
+        if !service.sameness_group.is_empty() {
             return Err(InvalidQuery::SamenessGroup);
         }
         if !self.dns.ttl.is_empty() {

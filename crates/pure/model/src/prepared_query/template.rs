@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use syntax::interpolation::{Names, Problem, Value, interpolated};
+use syntax::interpolation::{InterpolationScope, Problem, Value, interpolate};
 
 use super::PreparedQuery;
 use crate::Str;
@@ -11,7 +11,7 @@ const NAME_PREFIX_MATCH: &str = "name_prefix_match";
 
 /// Maximum total size of the interpolated strings of a rendered query, in bytes. Each expression
 /// can expand to the whole name, which any client chooses.
-const LONGEST: usize = 64 * 1024;
+const MAX_RENDERED_BYTES: usize = 64 * 1024;
 
 /// Maximum length of the name that a template is executed for, in bytes. Its pattern is matched
 /// against the name, which any client chooses.
@@ -27,7 +27,7 @@ pub enum TemplateError {
     #[error("Bad format '{text}' in Service.{field}: {problem}")]
     Format { text: Str, field: &'static str, problem: Problem },
     #[error(
-        "The name is too long for this template: the query would have more than {LONGEST} bytes"
+        "The name is too long for this template: the query would have more than {MAX_RENDERED_BYTES} bytes"
     )]
     Length,
     #[error("The name is too long for a template: the maximum is {MAX_NAME_BYTES} bytes")]
@@ -35,13 +35,13 @@ pub enum TemplateError {
 }
 
 /// Variables and functions available to template expressions.
-struct Asked<'n> {
+struct TemplateContext<'n> {
     name: &'n str,
     prefix: &'n str,
     groups: Vec<&'n str>,
 }
 
-impl Names for Asked<'_> {
+impl InterpolationScope for TemplateContext<'_> {
     fn variable(&self, name: &str) -> Option<String> {
         match name {
             "name.full" => Some(self.name.to_owned()),
@@ -66,7 +66,7 @@ impl Names for Asked<'_> {
 /// Strips `prefix` from `name`, ignoring case, because some DNS resolvers randomize it.
 fn suffix<'n>(name: &'n str, prefix: &str) -> &'n str {
     match name.split_at_checked(prefix.len()) {
-        Some((begin, rest)) if begin.eq_ignore_ascii_case(prefix) => rest,
+        Some((head, rest)) if head.eq_ignore_ascii_case(prefix) => rest,
         _ => name,
     }
 }
@@ -85,16 +85,16 @@ impl PreparedQuery {
             .regexp
             .groups(name)
             .map_err(|error| TemplateError::Regexp(error.to_string().into()))?;
-        let asked = Asked { name, prefix: &self.name, groups };
+        let context = TemplateContext { name, prefix: &self.name, groups };
         let mut query = self.clone();
-        let mut room = LONGEST;
-        let mut complete = |field: &'static str, text: &mut Str| -> Result<(), TemplateError> {
+        let mut remaining = MAX_RENDERED_BYTES;
+        let mut render_field = |field: &'static str, text: &mut Str| -> Result<(), TemplateError> {
             let expressions = text.matches("${").count();
             if expressions > 0 {
-                let most = text.len() + expressions * name.len().max(self.name.len());
-                room = room.checked_sub(most).ok_or(TemplateError::Length)?;
-                let done = interpolated(text, &asked);
-                *text = done
+                let max_len = text.len() + expressions * name.len().max(self.name.len());
+                remaining = remaining.checked_sub(max_len).ok_or(TemplateError::Length)?;
+                let rendered = interpolate(text, &context);
+                *text = rendered
                     .map_err(|problem| TemplateError::Format {
                         text: text.clone(),
                         field,
@@ -104,38 +104,38 @@ impl PreparedQuery {
             }
             Ok(())
         };
-        let wanted = &mut query.service;
+        let service = &mut query.service;
         for (field, text) in [
-            ("Service", &mut wanted.service),
-            ("Near", &mut wanted.near),
-            ("Peer", &mut wanted.peer),
-            ("Namespace", &mut wanted.namespace),
-            ("Partition", &mut wanted.partition),
+            ("Service", &mut service.service),
+            ("Near", &mut service.near),
+            ("Peer", &mut service.peer),
+            ("Namespace", &mut service.namespace),
+            ("Partition", &mut service.partition),
         ] {
-            complete(field, text)?;
+            render_field(field, text)?;
         }
-        let targets = wanted.failover.targets.iter_mut();
+        let targets = service.failover.targets.iter_mut();
         let targets = targets.flat_map(|target| {
             [&mut target.peer, &mut target.datacenter, &mut target.namespace, &mut target.partition]
         });
         let lists = [
-            ("IgnoreCheckIDs", &mut wanted.ignore_check_ids),
-            ("Tags", &mut wanted.tags),
-            ("Failover.Datacenters", &mut wanted.failover.datacenters),
+            ("IgnoreCheckIDs", &mut service.ignore_check_ids),
+            ("Tags", &mut service.tags),
+            ("Failover.Datacenters", &mut service.failover.datacenters),
         ];
         for text in targets {
-            complete("Failover.Targets", text)?;
+            render_field("Failover.Targets", text)?;
         }
         for (field, texts) in lists {
-            texts.iter_mut().try_for_each(|text| complete(field, text))?;
+            texts.iter_mut().try_for_each(|text| render_field(field, text))?;
         }
         for (field, pairs) in
-            [("NodeMeta", &mut wanted.node_meta), ("ServiceMeta", &mut wanted.service_meta)]
+            [("NodeMeta", &mut service.node_meta), ("ServiceMeta", &mut service.service_meta)]
         {
-            pairs.values_mut().try_for_each(|text| complete(field, text))?;
+            pairs.values_mut().try_for_each(|text| render_field(field, text))?;
         }
         if template.remove_empty_tags {
-            wanted.tags.retain(|tag| !tag.is_empty());
+            service.tags.retain(|tag| !tag.is_empty());
         }
         Ok(query)
     }

@@ -5,9 +5,9 @@ use serde_json::{Value, json};
 use super::*;
 
 fn query(fields: &Value) -> PreparedQuery {
-    let mut whole = json!({"ID": "1", "Name": "geo-", "Service": {"Service": "web"}});
-    whole.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
-    serde_json::from_value(whole).unwrap()
+    let mut body = json!({"ID": "1", "Name": "geo-", "Service": {"Service": "web"}});
+    body.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
+    serde_json::from_value(body).unwrap()
 }
 
 fn problem(fields: &Value) -> String {
@@ -16,9 +16,9 @@ fn problem(fields: &Value) -> String {
 
 #[test]
 fn service_json_matches_consul() {
-    let wanted = query(&json!({})).service;
+    let service_query = query(&json!({})).service;
     assert_eq!(
-        serde_json::to_string(&wanted).unwrap(),
+        serde_json::to_string(&service_query).unwrap(),
         r#"{"Service":"web","SamenessGroup":"","Failover":{"NearestN":0,"Datacenters":null,"Targets":null},"OnlyPassing":false,"IgnoreCheckIDs":null,"Near":"","Tags":null,"NodeMeta":null,"ServiceMeta":null,"Connect":false,"Peer":""}"#
     );
 }
@@ -72,7 +72,7 @@ fn validation_errors_match_consul() {
         fields["Service"] = fields.get("Service").cloned().unwrap_or_else(|| "web".into());
         json!({"Service": fields})
     };
-    let wrong = service(json!({"Service": "${nope}"}))["Service"].clone();
+    let bad_service = service(json!({"Service": "${nope}"}))["Service"].clone();
     for (fields, text) in [
         (json!({"Name": ""}), "Must be bound to a session"),
         (json!({"Name": "", "Session": "x"}), "none"),
@@ -95,7 +95,7 @@ fn validation_errors_match_consul() {
             "Bad Regexp: unclosed group",
         ),
         (
-            json!({"Template": {"Type": "name_prefix_match"}, "Service": wrong}),
+            json!({"Template": {"Type": "name_prefix_match"}, "Service": bad_service}),
             "Bad format '${nope}' in Service.Service: unknown variable accessed: nope",
         ),
     ] {

@@ -7,21 +7,24 @@ use wire::service::{HealthCheck, NodeService};
 
 const NAME: &str = "overall-check";
 
-/// Returns the aggregate check for `sent`, the wire form of `instance`, or `None` if the instance
+/// Returns the aggregate check for `wire_service`, the wire form of `instance`, or `None` if the instance
 /// has no checks.
-pub(super) fn flatten(instance: &CheckServiceNode, sent: &NodeService) -> Option<HealthCheck> {
+pub(super) fn flatten(
+    instance: &CheckServiceNode,
+    wire_service: &NodeService,
+) -> Option<HealthCheck> {
     if instance.checks.is_empty() {
         return None;
     }
-    let owner = if sent.id.is_empty() { &sent.service } else { &sent.id };
+    let owner = if wire_service.id.is_empty() { &wire_service.service } else { &wire_service.id };
     Some(HealthCheck {
         node: instance.node.node.to_string(),
         check_id: format!("{owner}:{NAME}"),
         name: NAME.to_owned(),
         status: overall_status(instance).to_owned(),
-        service_id: sent.id.clone(),
-        service_name: sent.service.clone(),
-        enterprise_meta: sent.enterprise_meta.clone(),
+        service_id: wire_service.id.clone(),
+        service_name: wire_service.service.clone(),
+        enterprise_meta: wire_service.enterprise_meta.clone(),
         ..HealthCheck::default()
     })
 }
@@ -36,11 +39,11 @@ fn overall_status(instance: &CheckServiceNode) -> &str {
         return CheckStatus::Maintenance.as_str();
     }
     let statuses = instance.checks.iter().map(|check| &*check.status);
-    statuses.max_by_key(|status| badness(status)).unwrap_or(CheckStatus::Passing.as_str())
+    statuses.max_by_key(|status| severity(status)).unwrap_or(CheckStatus::Passing.as_str())
 }
 
 /// Ranks a status; higher is worse. An unknown status ranks worst and is forwarded unchanged.
-fn badness(status: &str) -> u8 {
+fn severity(status: &str) -> u8 {
     match CheckStatus::parse(status) {
         Some(CheckStatus::Passing) => 0,
         Some(CheckStatus::Warning) => 1,

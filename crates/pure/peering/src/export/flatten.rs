@@ -2,7 +2,7 @@
 
 use wire::peerstream::ExportedService;
 
-use crate::identity::{ServiceName, is_plain};
+use crate::identity::{ServiceName, is_unqualified};
 
 /// Prefixes service names and IDs with their partition and namespace.
 ///
@@ -11,7 +11,7 @@ use crate::identity::{ServiceName, is_plain};
 /// node and ID alone. `name` is the exported name; the payload of an unqualified name is left
 /// unchanged.
 pub fn flatten_namespace(payload: &mut ExportedService, name: &str) {
-    if is_plain(name) {
+    if is_unqualified(name) {
         return;
     }
     let ServiceName { partition, namespace, name: bare } = ServiceName::parse(name, "");

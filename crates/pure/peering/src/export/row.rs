@@ -7,10 +7,10 @@ use model::catalog::validate_meta;
 use wire::common::{EnterpriseMeta, Locality};
 use wire::service::{NamedPort, Node, NodeService, ServiceAddress, Weights};
 
-use crate::identity::sent_name;
+use crate::identity::wire_tenancy_name;
 
 /// Maximum number of metadata pairs per instance.
-const MAX_META: usize = 64;
+const MAX_META_PAIRS: usize = 64;
 
 pub(super) fn node(node: &model::Node) -> Node {
     Node {
@@ -18,9 +18,9 @@ pub(super) fn node(node: &model::Node) -> Node {
         node: node.node.to_string(),
         address: node.address.to_string(),
         datacenter: node.datacenter.to_string(),
-        tagged_addresses: pairs(&node.tagged_addresses),
-        meta: pairs(&node.meta),
-        partition: sent_name(&node.partition),
+        tagged_addresses: to_string_map(&node.tagged_addresses),
+        meta: to_string_map(&node.meta),
+        partition: wire_tenancy_name(&node.partition),
         locality: node.locality.as_ref().map(locality),
         ..Node::default()
     }
@@ -34,20 +34,20 @@ pub(super) fn service(service: &model::NodeService) -> NodeService {
         id: id.to_string(),
         service: service.service.to_string(),
         tags: service.tags.iter().map(ToString::to_string).collect(),
-        meta: sendable_meta(&service.meta),
+        meta: exportable_meta(&service.meta),
         ports: service.ports.iter().map(named_port).collect(),
         enable_tag_override: service.enable_tag_override,
         locality: service.locality.as_ref().map(locality),
         enterprise_meta: Some(EnterpriseMeta {
-            namespace: sent_name(&service.namespace),
-            partition: sent_name(&service.partition),
+            namespace: wire_tenancy_name(&service.namespace),
+            partition: wire_tenancy_name(&service.partition),
         }),
-        ..place(service)
+        ..endpoint_fields(service)
     }
 }
 
 /// Converts only the addresses, port and weights of an instance.
-pub(super) fn place(service: &model::NodeService) -> NodeService {
+pub(super) fn endpoint_fields(service: &model::NodeService) -> NodeService {
     let tagged_addresses = service
         .tagged_addresses
         .iter()
@@ -74,25 +74,25 @@ fn named_port(entry: &model::catalog::ServicePort) -> NamedPort {
     NamedPort { name: entry.name.to_string(), port: entry.port.into(), default: entry.default }
 }
 
-fn locality(at: &model::catalog::Locality) -> Locality {
-    Locality { region: at.region.to_string(), zone: at.zone.to_string() }
+fn locality(locality: &model::catalog::Locality) -> Locality {
+    Locality { region: locality.region.to_string(), zone: locality.zone.to_string() }
 }
 
-fn pairs(map: &BTreeMap<Str, Str>) -> BTreeMap<String, String> {
+fn to_string_map(map: &BTreeMap<Str, Str>) -> BTreeMap<String, String> {
     map.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect()
 }
 
 /// Returns the metadata pairs that an importer's store accepts. A single invalid pair would make it
 /// reject the whole service.
-fn sendable_meta(meta: &BTreeMap<Str, Str>) -> BTreeMap<String, String> {
+fn exportable_meta(meta: &BTreeMap<Str, Str>) -> BTreeMap<String, String> {
     if validate_meta(meta).is_ok() {
-        return pairs(meta);
+        return to_string_map(meta);
     }
     meta.iter()
         .filter(|(key, value)| {
             validate_meta(&BTreeMap::from([((*key).clone(), (*value).clone())])).is_ok()
         })
-        .take(MAX_META)
+        .take(MAX_META_PAIRS)
         .map(|(key, value)| (key.to_string(), value.to_string()))
         .collect()
 }

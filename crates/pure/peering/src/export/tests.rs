@@ -43,7 +43,7 @@ fn web(id: &str) -> NodeService {
     NodeService { port: 8080, ..NodeService::new(id.into(), "web".into()) }
 }
 
-fn status_of(checks: &[(&str, &str)]) -> Option<String> {
+fn overall_status(checks: &[(&str, &str)]) -> Option<String> {
     let payload = service_payload(&[row("n", web("w"), checks)]);
     payload.nodes[0].checks.first().map(|check| check.status.clone())
 }
@@ -51,7 +51,7 @@ fn status_of(checks: &[(&str, &str)]) -> Option<String> {
 /// peering/T-25, peering/I-14
 #[test]
 fn checks_collapse_to_worst_status() {
-    assert_eq!(status_of(&[]), None);
+    assert_eq!(overall_status(&[]), None);
     let cases: [(&[(&str, &str)], &str); 7] = [
         (&[("serfHealth", "passing"), ("web", "passing")], "passing"),
         (&[("a", "critical"), ("b", "warning"), ("c", "passing")], "critical"),
@@ -62,7 +62,7 @@ fn checks_collapse_to_worst_status() {
         (&[("a", "maintenance"), ("b", "critical")], "maintenance"),
     ];
     for (checks, expected) in cases {
-        assert_eq!(status_of(checks).as_deref(), Some(expected), "{checks:?}");
+        assert_eq!(overall_status(checks).as_deref(), Some(expected), "{checks:?}");
     }
 }
 
@@ -98,10 +98,12 @@ fn instances_are_sorted_and_stripped() {
         .collect();
     assert_eq!(keys, [("y", "a"), ("y", "b"), ("z", "a")]);
 
-    let sent = payload.nodes[1].service.as_ref().expect("service");
-    assert_eq!(sent.tagged_addresses.keys().collect::<Vec<_>>(), ["lan"]);
-    assert!(sent.connect.is_none() && sent.proxy.is_none() && sent.raft_index.is_none());
-    assert_eq!(sent.enterprise_meta, Some(EnterpriseMeta::default()));
+    let exported = payload.nodes[1].service.as_ref().expect("service");
+    assert_eq!(exported.tagged_addresses.keys().collect::<Vec<_>>(), ["lan"]);
+    assert!(
+        exported.connect.is_none() && exported.proxy.is_none() && exported.raft_index.is_none()
+    );
+    assert_eq!(exported.enterprise_meta, Some(EnterpriseMeta::default()));
     let node = payload.nodes[1].node.as_ref().expect("node");
     assert!(node.raft_index.is_none() && node.partition.is_empty());
     assert_eq!(node.meta["consul-version"], "1.22.0");
@@ -130,11 +132,11 @@ fn omits_data_that_breaks_consul_importer() {
     ];
     let payload = service_payload(&rows);
     assert_eq!(payload.nodes.len(), 1);
-    let sent = payload.nodes[0].service.as_ref().expect("service");
-    assert_eq!(sent.id, "web", "the id defaults to the name");
+    let exported = payload.nodes[0].service.as_ref().expect("service");
+    assert_eq!(exported.id, "web", "the id defaults to the name");
     assert_eq!(payload.nodes[0].checks[0].check_id, "web:overall-check");
-    assert_eq!(sent.meta.len(), 64);
-    assert!(!sent.meta.contains_key("consul-reserved") && !sent.meta.contains_key("long"));
+    assert_eq!(exported.meta.len(), 64);
+    assert!(!exported.meta.contains_key("consul-reserved") && !exported.meta.contains_key("long"));
 }
 
 #[test]
@@ -143,9 +145,9 @@ fn payload_carries_non_default_tenancy() {
     service.namespace = "team".into();
     service.partition = "east".into();
     let payload = service_payload(&[row("n", service, &[])]);
-    let sent = payload.nodes[0].service.as_ref().expect("service");
+    let exported = payload.nodes[0].service.as_ref().expect("service");
     let meta = EnterpriseMeta { namespace: "team".into(), partition: "east".into() };
-    assert_eq!(sent.enterprise_meta, Some(meta));
+    assert_eq!(exported.enterprise_meta, Some(meta));
 }
 
 fn gateway(node: &str, id: &str) -> CheckServiceNode {
@@ -193,14 +195,17 @@ fn a_proxy_has_one_entry_for_each_gateway() {
         ["web-sidecar-proxy-instance-0", "web-sidecar-proxy", "web-sidecar-proxy-instance-2"]
     );
 
-    let sent = payload.nodes[0].service.as_ref().expect("service");
-    assert_eq!((sent.kind.as_str(), sent.service.as_str()), ("connect-proxy", "web-sidecar-proxy"));
-    let proxy = sent.proxy.as_ref().expect("proxy");
+    let exported = payload.nodes[0].service.as_ref().expect("service");
+    assert_eq!(
+        (exported.kind.as_str(), exported.service.as_str()),
+        ("connect-proxy", "web-sidecar-proxy")
+    );
+    let proxy = exported.proxy.as_ref().expect("proxy");
     assert_eq!(proxy.destination_service_name, "web");
     assert_eq!(proxy.destination_service_id, "web-instance-0");
-    assert_eq!(sent.port, 8443);
-    assert_eq!(sent.tagged_addresses["wan"].port, 443);
-    assert!(sent.tags.is_empty() && sent.meta.is_empty());
+    assert_eq!(exported.port, 8443);
+    assert_eq!(exported.tagged_addresses["wan"].port, 443);
+    assert!(exported.tags.is_empty() && exported.meta.is_empty());
     let check = &payload.nodes[0].checks[0];
     assert_eq!(check.check_id, "web-sidecar-proxy-instance-0:overall-check");
     assert_eq!(
@@ -213,10 +218,10 @@ fn a_proxy_has_one_entry_for_each_gateway() {
 
 #[test]
 fn exports_sidecars_when_no_gateway_exists() {
-    let sidecar = |node: &str, beside: &str, port| {
+    let sidecar = |node: &str, destination: &str, port| {
         let mut service = NodeService::new("s".into(), "web-sidecar-proxy".into());
         service.kind = "connect-proxy".into();
-        service.proxy.destination_service_name = beside.into();
+        service.proxy.destination_service_name = destination.into();
         service.port = port;
         row(node, service, &[("listening", "critical")])
     };
@@ -287,8 +292,8 @@ fn qualified_name_is_split_into_tenancy() {
     let payload =
         proxy_payload(&plan(&identity, "east/team/web", "tcp", &[]), &[gateway("a", "gw")]);
     assert_eq!(peer_meta(&payload).sni, ["web.team.east.cluster-02.external.td.consul"]);
-    let sent = payload.nodes[0].service.as_ref().expect("service");
-    assert_eq!(sent.service, "web-sidecar-proxy");
+    let exported = payload.nodes[0].service.as_ref().expect("service");
+    assert_eq!(exported.service, "web-sidecar-proxy");
 }
 
 /// peering/T-41
@@ -304,9 +309,9 @@ fn peer_ignoring_named_ports_gets_default_port() {
     let body = serde_json::json!({"Name": "web", "Ports": [
         {"Name": "metrics", "Port": 9102}, {"Name": "http", "Port": 8080, "Default": true}]});
     let service = model::agent::ServiceDefinition::decode(&body).unwrap().instance();
-    let sent = service_payload(&[row("n", service, &[])]).nodes.remove(0).service.unwrap();
-    assert_eq!(sent.port, 8080);
-    let bytes = sent.encode_to_vec();
+    let exported = service_payload(&[row("n", service, &[])]).nodes.remove(0).service.unwrap();
+    assert_eq!(exported.port, 8080);
+    let bytes = exported.encode_to_vec();
     let numbers = wire::fields::fields(&bytes).map(|field| field.unwrap().0);
     assert_eq!(numbers.filter(|number| *number > 19).collect::<Vec<_>>(), [20_000, 20_000]);
 }

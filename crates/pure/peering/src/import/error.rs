@@ -13,12 +13,12 @@ impl From<Malformed> for ImportError {
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ImportError {
     /// The payload's type does not match the response's resource URL.
-    #[error("mismatched resourceURL {expected:?} and Any typeUrl {found:?}")]
+    #[error("mismatched resourceURL {expected:?} and Any typeUrl {actual:?}")]
     PayloadType {
         /// The response's `ResourceURL`.
         expected: &'static str,
         /// The payload's type URL.
-        found: String,
+        actual: String,
     },
     /// The payload is not a valid protobuf message of its type.
     #[error("cannot decode the payload: {0}")]
@@ -28,70 +28,70 @@ pub enum ImportError {
     Malformed,
     /// The payload does not fit in a Raft log entry.
     #[error("the payload is larger than {limit} bytes")]
-    LargePayload { limit: usize },
+    PayloadTooLarge { limit: usize },
     /// An instance does not fit in a Raft log entry, either encoded or as rows.
     #[error("Nodes[{entry}] is larger than {limit} bytes")]
-    LargeInstance { entry: usize, limit: usize },
+    InstanceTooLarge { entry: usize, limit: usize },
     /// A name is too long. Names are bounded because they are part of many keys.
     #[error("{field} is longer than {limit} bytes")]
-    LongName {
+    NameTooLong {
         /// Path of the field in the message.
         field: String,
         limit: usize,
     },
     /// The service exceeds the memory budget for instances and checks.
     #[error("Nodes[{entry}] exceeds the limit of about {limit} instances per service")]
-    ManyInstances {
+    TooManyInstances {
         entry: usize,
         /// Maximum number of instances, assuming they have no checks.
         limit: usize,
     },
     /// The service list has too many names.
     #[error("Services contains more than {limit} names")]
-    ManyNames { limit: usize },
+    TooManyNames { limit: usize },
     #[error("ResourceID must be the service's name, but it is empty")]
     NoResourceId,
     #[error("Nodes[{entry}].{field} must be set")]
-    Missing {
+    MissingField {
         entry: usize,
         /// Path of the field in the entry.
         field: &'static str,
     },
     /// A port is outside the range 0 to 65535.
-    #[error("Nodes[{entry}].{field} must be a port from 0 to 65535, but it is {found}")]
-    Port {
+    #[error("Nodes[{entry}].{field} must be a port from 0 to 65535, but it is {actual}")]
+    InvalidPort {
         entry: usize,
         /// Path of the field in the entry.
         field: &'static str,
-        found: i32,
+        actual: i32,
     },
     /// The named ports would be invalid in a local registration.
     #[error("Nodes[{entry}].Service: {cause}")]
-    Ports { entry: usize, cause: model::catalog::PortsError },
+    InvalidPorts { entry: usize, cause: model::catalog::PortsError },
     /// An instance belongs to a different service than the resource.
     #[error(
-        "Nodes[{entry}].Service.Service must be {expected:?} to match ResourceID, not {found:?}"
+        "Nodes[{entry}].Service.Service must be {expected:?} to match ResourceID, not {actual:?}"
     )]
-    OtherService {
+    ServiceMismatch {
         entry: usize,
         /// Service name in the resource ID.
         expected: String,
         /// Service name in the instance.
-        found: String,
+        actual: String,
     },
     /// A check refers to a different node or instance than the one it was sent with.
     #[error(
         "Nodes[{entry}].Checks.{field} must be {expected:?} to match the instance, not \
-         {found:?}"
+         {actual:?}"
     )]
-    OtherOwner {
+    CheckOwnerMismatch {
         entry: usize,
         /// `Node` or `ServiceID`.
         field: &'static str,
         /// Value in the instance.
         expected: String,
         /// Value in the check.
-        found: String,
+        actual: String,
     },
     /// The service list contains an empty name.
     #[error("Services[{entry}] must be a service's name, but it is empty")]

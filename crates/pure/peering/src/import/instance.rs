@@ -14,8 +14,8 @@ use wire::Message;
 use wire::fields::fields;
 use wire::service as sent;
 
-use super::{CHECK_BYTES, INSTANCE_BYTES, ImportError, LocalNames, MAX_NAME, MAX_ROWS_BYTES};
-use crate::clip::clip;
+use super::{CHECK_BYTES, INSTANCE_BYTES, ImportError, LocalNames, MAX_NAME_LEN, MAX_ROWS_BYTES};
+use crate::truncate::truncate_untrusted;
 
 /// Protobuf field numbers of CheckServiceNode.
 const NODE: u32 = 1;
@@ -34,15 +34,18 @@ pub(super) struct InstanceReader<'a> {
 }
 
 impl InstanceReader<'_> {
-    /// Decodes an encoded CheckServiceNode, one check at a time. `room` is the remaining memory
+    /// Decodes an encoded CheckServiceNode, one check at a time. `budget` is the remaining memory
     /// budget for rows, excluding their strings, in bytes.
     pub(super) fn read(
         &self,
         instance: &[u8],
-        room: usize,
+        budget: usize,
     ) -> Result<CheckServiceNode, ImportError> {
         if instance.len() > MAX_IMPORT_BYTES {
-            return Err(ImportError::LargeInstance { entry: self.entry, limit: MAX_IMPORT_BYTES });
+            return Err(ImportError::InstanceTooLarge {
+                entry: self.entry,
+                limit: MAX_IMPORT_BYTES,
+            });
         }
         let (mut node, mut service) = (None::<sent::Node>, None::<sent::NodeService>);
         for field in fields(instance) {
@@ -53,13 +56,13 @@ impl InstanceReader<'_> {
                 _ => {}
             }
         }
-        let node = self.node(self.present(node, "Node")?)?;
-        let service = self.service(self.present(service, "Service")?)?;
-        let mut room = self.less(room, INSTANCE_BYTES)?;
+        let node = self.node(self.required(node, "Node")?)?;
+        let service = self.service(self.required(service, "Service")?)?;
+        let mut budget = self.charge(budget, INSTANCE_BYTES)?;
         let mut checks = BTreeMap::new();
         for field in fields(instance) {
             let (CHECKS, bytes) = field? else { continue };
-            room = self.less(room, CHECK_BYTES)?;
+            budget = self.charge(budget, CHECK_BYTES)?;
             let check = self.check(sent::HealthCheck::decode(bytes)?, &node, &service)?;
             checks.entry(check.check_id.clone()).or_insert_with(|| Arc::new(check));
         }
@@ -67,7 +70,7 @@ impl InstanceReader<'_> {
         let row = CheckServiceNode { node: Arc::new(node), service: Arc::new(service), checks };
         // Rows can outgrow their encoding, because each check repeats its node and service names.
         if row.approximate_bytes() > MAX_INSTANCE_BYTES {
-            return Err(ImportError::LargeInstance {
+            return Err(ImportError::InstanceTooLarge {
                 entry: self.entry,
                 limit: MAX_INSTANCE_BYTES,
             });
@@ -75,21 +78,21 @@ impl InstanceReader<'_> {
         Ok(row)
     }
 
-    fn less(&self, room: usize, bytes: usize) -> Result<usize, ImportError> {
+    fn charge(&self, budget: usize, bytes: usize) -> Result<usize, ImportError> {
         let limit = MAX_ROWS_BYTES / INSTANCE_BYTES;
-        room.checked_sub(bytes).ok_or(ImportError::ManyInstances { entry: self.entry, limit })
+        budget.checked_sub(bytes).ok_or(ImportError::TooManyInstances { entry: self.entry, limit })
     }
 
     fn node(&self, node: sent::Node) -> Result<Node, ImportError> {
         Ok(Node {
             id: node.id.into(),
-            node: self.filled(node.node, "Node.Node")?,
+            node: self.required_name(node.node, "Node.Node")?,
             address: node.address.into(),
             datacenter: node.datacenter.into(),
             partition: self.local.partition.clone(),
             peer_name: self.local.peer_name.clone(),
-            tagged_addresses: pairs(node.tagged_addresses).into(),
-            meta: pairs(node.meta).into(),
+            tagged_addresses: to_str_map(node.tagged_addresses).into(),
+            meta: to_str_map(node.meta).into(),
             // Consul does not store a locality for imported nodes.
             locality: None,
             create_index: 0,
@@ -98,11 +101,11 @@ impl InstanceReader<'_> {
     }
 
     fn service(&self, service: sent::NodeService) -> Result<NodeService, ImportError> {
-        let id = self.filled(service.id, "Service.ID")?;
+        let id = self.required_name(service.id, "Service.ID")?;
         if service.service.to_lowercase() != self.name.name.to_lowercase() {
-            let found = clip(&service.service).to_owned();
-            let expected = clip(&self.name.name).to_owned();
-            return Err(ImportError::OtherService { entry: self.entry, expected, found });
+            let actual = truncate_untrusted(&service.service).to_owned();
+            let expected = truncate_untrusted(&self.name.name).to_owned();
+            return Err(ImportError::ServiceMismatch { entry: self.entry, expected, actual });
         }
         // Use the resource ID's spelling, which service lists also use to look up the rows.
         let mut row = NodeService::new(id, self.name.name.clone());
@@ -116,20 +119,21 @@ impl InstanceReader<'_> {
             row.ports.push(ServicePort { name: name.into(), port, default });
         }
         validate_ports(row.port, &row.ports)
-            .map_err(|cause| ImportError::Ports { entry: self.entry, cause })?;
+            .map_err(|cause| ImportError::InvalidPorts { entry: self.entry, cause })?;
         row.socket_path = service.socket_path.into();
-        row.meta = pairs(service.meta).into();
+        row.meta = to_str_map(service.meta).into();
         row.weights = weights(service.weights);
         row.enable_tag_override = service.enable_tag_override;
-        for (tag, at) in service.tagged_addresses {
+        for (tag, value) in service.tagged_addresses {
             if tag != model::catalog::VIRTUAL_ADDRESS {
-                let port = self.port(at.port, "Service.TaggedAddresses.Port")?;
-                let address = ServiceAddress { address: at.address.into(), port };
+                let port = self.port(value.port, "Service.TaggedAddresses.Port")?;
+                let address = ServiceAddress { address: value.address.into(), port };
                 row.tagged_addresses.insert(tag.into(), address);
             }
         }
-        row.locality =
-            service.locality.map(|at| Locality { region: at.region.into(), zone: at.zone.into() });
+        row.locality = service
+            .locality
+            .map(|value| Locality { region: value.region.into(), zone: value.zone.into() });
         row.proxy = service.proxy.map(proxy).unwrap_or_default();
         row.connect = service.connect.map(connect).unwrap_or_default();
         row.partition = self.local.partition.clone();
@@ -143,9 +147,9 @@ impl InstanceReader<'_> {
         node: &Node,
         service: &NodeService,
     ) -> Result<HealthCheck, ImportError> {
-        let id = self.filled(check.check_id, "Checks.CheckID")?;
-        self.owned(&check.node, &node.node, "Node")?;
-        self.owned(&check.service_id, &service.id, "ServiceID")?;
+        let id = self.required_name(check.check_id, "Checks.CheckID")?;
+        self.check_owner(&check.node, &node.node, "Node")?;
+        self.check_owner(&check.service_id, &service.id, "ServiceID")?;
         let mut row = HealthCheck::new(node.node.clone(), id);
         row.name = check.name.into();
         if !check.status.is_empty() {
@@ -172,34 +176,40 @@ impl InstanceReader<'_> {
         Ok(row)
     }
 
-    fn present<M>(&self, message: Option<M>, field: &'static str) -> Result<M, ImportError> {
-        message.ok_or(ImportError::Missing { entry: self.entry, field })
+    fn required<M>(&self, message: Option<M>, field: &'static str) -> Result<M, ImportError> {
+        message.ok_or(ImportError::MissingField { entry: self.entry, field })
     }
 
-    fn filled(&self, text: String, field: &'static str) -> Result<Str, ImportError> {
-        if text.len() > MAX_NAME {
+    fn required_name(&self, text: String, field: &'static str) -> Result<Str, ImportError> {
+        if text.len() > MAX_NAME_LEN {
             let field = format!("Nodes[{}].{field}", self.entry);
-            return Err(ImportError::LongName { field, limit: MAX_NAME });
+            return Err(ImportError::NameTooLong { field, limit: MAX_NAME_LEN });
         }
-        self.present((!text.is_empty()).then(|| text.into()), field)
+        self.required((!text.is_empty()).then(|| text.into()), field)
     }
 
     fn port(&self, number: i32, field: &'static str) -> Result<u16, ImportError> {
-        u16::try_from(number).map_err(|_| ImportError::Port {
+        u16::try_from(number).map_err(|_| ImportError::InvalidPort {
             entry: self.entry,
             field,
-            found: number,
+            actual: number,
         })
     }
 
     /// Verifies a check's node or service reference. It may be empty, but must not name a different
     /// owner, under which the check would then be stored.
-    fn owned(&self, found: &str, expected: &str, field: &'static str) -> Result<(), ImportError> {
-        if found.is_empty() || found == expected {
+    fn check_owner(
+        &self,
+        actual: &str,
+        expected: &str,
+        field: &'static str,
+    ) -> Result<(), ImportError> {
+        if actual.is_empty() || actual == expected {
             return Ok(());
         }
-        let (expected, found) = (clip(expected).to_owned(), clip(found).to_owned());
-        Err(ImportError::OtherOwner { entry: self.entry, field, expected, found })
+        let (expected, actual) =
+            (truncate_untrusted(expected).to_owned(), truncate_untrusted(actual).to_owned());
+        Err(ImportError::CheckOwnerMismatch { entry: self.entry, field, expected, actual })
     }
 }
 
@@ -235,6 +245,6 @@ fn connect(connect: sent::ServiceConnect) -> Connect {
     }
 }
 
-fn pairs(map: BTreeMap<String, String>) -> BTreeMap<Str, Str> {
+fn to_str_map(map: BTreeMap<String, String>) -> BTreeMap<Str, Str> {
     map.into_iter().map(|(key, value)| (key.into(), value.into())).collect()
 }

@@ -5,7 +5,7 @@
 
 use model::QualifiedName;
 
-use super::{ImportError, MAX_NAME, MAX_NAMES, entries, imported_name};
+use super::{ImportError, MAX_LIST_NAMES, MAX_NAME_LEN, entries, imported_name};
 use crate::PeerList;
 
 /// Decoder for the successive service lists of one stream.
@@ -28,22 +28,22 @@ impl ListReader {
     /// previous list is then discarded, so that repeated short invalid lists cannot each cost a
     /// walk over a long one.
     pub fn read(&mut self, payload: &[u8]) -> Result<PeerList, ImportError> {
-        let Self { payload: before, mut list } = std::mem::take(self);
-        let mut before = entries(&before).flatten().enumerate().peekable();
+        let Self { payload: previous, mut list } = std::mem::take(self);
+        let mut previous = entries(&previous).flatten().enumerate().peekable();
         for (entry, bytes) in entries(payload).enumerate() {
-            if entry == MAX_NAMES {
-                return Err(ImportError::ManyNames { limit: MAX_NAMES });
+            if entry == MAX_LIST_NAMES {
+                return Err(ImportError::TooManyNames { limit: MAX_LIST_NAMES });
             }
             let bytes = bytes?;
-            while let Some((entry, gone)) = before.next_if(|(_, old)| *old < bytes) {
-                list.remove(listed_name(entry, gone)?);
+            while let Some((entry, removed)) = previous.next_if(|(_, old)| *old < bytes) {
+                list.remove(listed_name(entry, removed)?);
             }
-            if before.next_if(|(_, old)| *old == bytes).is_none() {
+            if previous.next_if(|(_, old)| *old == bytes).is_none() {
                 list.insert(listed_name(entry, bytes)?);
             }
         }
-        for (entry, gone) in before {
-            list.remove(listed_name(entry, gone)?);
+        for (entry, removed) in previous {
+            list.remove(listed_name(entry, removed)?);
         }
         *self = Self { payload: payload.to_vec(), list: list.clone() };
         Ok(list)
@@ -53,8 +53,11 @@ impl ListReader {
 /// Parses the name at index `entry` of a list.
 fn listed_name(entry: usize, bytes: &[u8]) -> Result<QualifiedName, ImportError> {
     let text = std::str::from_utf8(bytes).map_err(|_| ImportError::Malformed)?;
-    if text.len() > MAX_NAME {
-        return Err(ImportError::LongName { field: format!("Services[{entry}]"), limit: MAX_NAME });
+    if text.len() > MAX_NAME_LEN {
+        return Err(ImportError::NameTooLong {
+            field: format!("Services[{entry}]"),
+            limit: MAX_NAME_LEN,
+        });
     }
     let name = imported_name(text);
     if name.name.is_empty() {
@@ -74,7 +77,10 @@ mod tests {
     use super::*;
 
     fn read(reader: &mut ListReader, services: Vec<String>) -> Option<Vec<Str>> {
-        reader.read(&ExportedServiceList { services }.encode_to_vec()).ok().map(|list| list.texts())
+        reader
+            .read(&ExportedServiceList { services }.encode_to_vec())
+            .ok()
+            .map(|list| list.display_names())
     }
 
     #[test]
@@ -83,9 +89,9 @@ mod tests {
         let all_but = |absent: u32| {
             (1_000..2_000).filter(|number| *number != absent).map(|n| n.to_string()).collect()
         };
-        let before = read(&mut reader, all_but(1_100)).unwrap();
+        let previous = read(&mut reader, all_but(1_100)).unwrap();
         let mut now = read(&mut reader, all_but(1_900)).unwrap();
-        now.retain(|name| !before.iter().any(|old| Arc::ptr_eq(old, name)));
+        now.retain(|name| !previous.iter().any(|old| Arc::ptr_eq(old, name)));
         assert_eq!(now, ["1100".into()]);
     }
 
@@ -106,8 +112,8 @@ mod tests {
             let mut reader = ListReader::default();
             for texts in lists {
                 let names: BTreeSet<_> = texts.iter().map(|text| imported_name(text)).collect();
-                let is_sound = !texts.iter().any(String::is_empty);
-                let expected = is_sound.then(|| names.iter().map(|n| n.to_string().into()).collect());
+                let is_valid = !texts.iter().any(String::is_empty);
+                let expected = is_valid.then(|| names.iter().map(|n| n.to_string().into()).collect());
                 prop_assert_eq!(read(&mut reader, texts), expected);
             }
         }

@@ -51,7 +51,7 @@ fn names(services: Vec<String>) -> Vec<u8> {
 }
 
 fn list(payload: &[u8]) -> Result<Vec<Str>, ImportError> {
-    ListReader::default().read(payload).map(|list| list.texts())
+    ListReader::default().read(payload).map(|list| list.display_names())
 }
 
 fn import(entries: Vec<Entry>) -> Result<ImportedService, ImportError> {
@@ -97,7 +97,7 @@ fn lowercases_namespaces() {
 #[test]
 fn service_name_match_is_unicode_case_insensitive() {
     let mut sent = entry("n", "w");
-    service_of(&mut sent).service = "é".into();
+    service_mut(&mut sent).service = "é".into();
     let payload = payload(vec![sent]);
     let imported = service("É", &payload, &local()).expect("sound");
     assert_eq!(&*imported.instances[0].service.service, "É");
@@ -169,18 +169,18 @@ fn missing_fields_get_catalog_defaults() {
 
 #[test]
 fn validation_errors_name_the_field() {
-    type Break = fn(&mut Entry);
-    let cases: [(Break, &str); 9] = [
+    type Corruption = fn(&mut Entry);
+    let cases: [(Corruption, &str); 9] = [
         (|entry| entry.node = None, "Nodes[1].Node must be set"),
         (|entry| entry.service = None, "Nodes[1].Service must be set"),
-        (|entry| node_of(entry).node.clear(), "Nodes[1].Node.Node must be set"),
-        (|entry| service_of(entry).id.clear(), "Nodes[1].Service.ID must be set"),
+        (|entry| node_mut(entry).node.clear(), "Nodes[1].Node.Node must be set"),
+        (|entry| service_mut(entry).id.clear(), "Nodes[1].Service.ID must be set"),
         (
-            |entry| service_of(entry).port = 65_536,
+            |entry| service_mut(entry).port = 65_536,
             "Nodes[1].Service.Port must be a port from 0 to 65535, but it is 65536",
         ),
         (
-            |entry| service_of(entry).service = "db".into(),
+            |entry| service_mut(entry).service = "db".into(),
             r#"Nodes[1].Service.Service must be "web" to match ResourceID, not "db""#,
         ),
         (|entry| entry.checks[0].check_id.clear(), "Nodes[1].Checks.CheckID must be set"),
@@ -193,19 +193,19 @@ fn validation_errors_name_the_field() {
             r#"Nodes[1].Checks.ServiceID must be "v" to match the instance, not "x""#,
         ),
     ];
-    for (spoil, text) in cases {
-        let mut spoilt = entry("m", "v");
-        spoil(&mut spoilt);
-        let refusal = import(vec![entry("n", "w"), spoilt]).expect_err(text);
-        assert_eq!(refusal.to_string(), text);
+    for (corrupt, text) in cases {
+        let mut invalid = entry("m", "v");
+        corrupt(&mut invalid);
+        let error = import(vec![entry("n", "w"), invalid]).expect_err(text);
+        assert_eq!(error.to_string(), text);
     }
 }
 
-fn node_of(entry: &mut Entry) -> &mut SentNode {
+fn node_mut(entry: &mut Entry) -> &mut SentNode {
     entry.node.as_mut().expect("node")
 }
 
-fn service_of(entry: &mut Entry) -> &mut SentService {
+fn service_mut(entry: &mut Entry) -> &mut SentService {
     entry.service.as_mut().expect("service")
 }
 
@@ -226,8 +226,8 @@ fn trust_bundle_gets_local_names_and_trailing_newlines() {
 
     let rootless = PeeringTrustBundle { root_pe_ms: Vec::new(), ..sent.clone() };
     assert_eq!(trust_bundle(rootless, &local()), Err(ImportError::NoRoots));
-    let homeless = PeeringTrustBundle { trust_domain: String::new(), ..sent };
-    assert_eq!(trust_bundle(homeless, &local()), Err(ImportError::NoTrustDomain));
+    let no_domain = PeeringTrustBundle { trust_domain: String::new(), ..sent };
+    assert_eq!(trust_bundle(no_domain, &local()), Err(ImportError::NoTrustDomain));
 }
 
 #[test]
@@ -243,11 +243,11 @@ fn rejects_empty_server_addresses() {
 #[test]
 fn rejects_mismatched_payload_type() {
     let payload = Any { type_url: "x".into(), value: Vec::new() };
-    let refusal =
+    let error =
         read(Resource::ExportedServiceList, "", &payload, &local(), &mut ListReader::default())
             .expect_err("type");
     assert_eq!(
-        refusal.to_string(),
+        error.to_string(),
         "mismatched resourceURL \"type.googleapis.com/hashicorp.consul.internal.peerstream.\
          ExportedServiceList\" and Any typeUrl \"x\""
     );
@@ -256,24 +256,24 @@ fn rejects_mismatched_payload_type() {
 /// Limits are enforced before a small payload can expand in memory.
 #[test]
 fn enforces_size_limits_while_decoding() {
-    let refusal = |payload: &[u8]| service("web", payload, &local()).expect_err("refused");
-    let with = |change: fn(&mut Entry)| {
+    let error = |payload: &[u8]| service("web", payload, &local()).expect_err("refused");
+    let error_after = |change: fn(&mut Entry)| {
         let mut large = entry("n", "v");
         change(&mut large);
-        refusal(&payload(vec![entry("n", "w"), large])).to_string()
+        error(&payload(vec![entry("n", "w"), large])).to_string()
     };
-    let large = with(|row| service_of(row).address = "x".repeat(MAX_IMPORT_BYTES));
+    let large = error_after(|row| service_mut(row).address = "x".repeat(MAX_IMPORT_BYTES));
     assert_eq!(large, "Nodes[1] is larger than 524288 bytes");
     // Small on the wire, but each stored check repeats its node and service names.
-    let large = with(|row| {
+    let large = error_after(|row| {
         let check = row.checks.remove(0);
         let numbered = |number| HealthCheck { check_id: format!("{number}"), ..check.clone() };
         row.checks = (0..5_000).map(numbered).collect();
     });
     assert_eq!(large, "Nodes[1] is larger than 1048576 bytes");
-    let long = with(|row| service_of(row).id = "x".repeat(MAX_NAME + 1));
+    let long = error_after(|row| service_mut(row).id = "x".repeat(MAX_NAME_LEN + 1));
     assert_eq!(long, "Nodes[1].Service.ID is longer than 1024 bytes");
-    let long = "x".repeat(MAX_NAME + 1);
+    let long = "x".repeat(MAX_NAME_LEN + 1);
     let refused = service(&long, &[], &local()).expect_err("long").to_string();
     assert_eq!(refused, "ResourceID is longer than 1024 bytes");
     assert!(list(&names(vec!["a".into(), long])).is_err());
@@ -281,16 +281,16 @@ fn enforces_size_limits_while_decoding() {
     let one = payload(vec![entry("n", "w")]);
     let limit = MAX_ROWS_BYTES / INSTANCE_BYTES;
     let many = one.repeat(MAX_ROWS_BYTES / (INSTANCE_BYTES + CHECK_BYTES) + 1);
-    assert_eq!(refusal(&many), ImportError::ManyInstances { entry: 68_266, limit });
-    let many = names(vec!["a".into(); MAX_NAMES + 1]);
-    assert_eq!(list(&many), Err(ImportError::ManyNames { limit: MAX_NAMES }));
+    assert_eq!(error(&many), ImportError::TooManyInstances { entry: 68_266, limit });
+    let many = names(vec!["a".into(); MAX_LIST_NAMES + 1]);
+    assert_eq!(list(&many), Err(ImportError::TooManyNames { limit: MAX_LIST_NAMES }));
     assert_eq!(list(&[10, 1, 0xff]), Err(ImportError::Malformed));
     let value = vec![0; MAX_IMPORT_BYTES + 1];
     for resource in [Resource::TrustBundle, Resource::ServerAddresses] {
         let payload = Any { type_url: resource.url().into(), value: value.clone() };
-        let refusal = read(resource, "", &payload, &local(), &mut ListReader::default())
+        let error = read(resource, "", &payload, &local(), &mut ListReader::default())
             .expect_err("refused");
-        assert_eq!(refusal, ImportError::LargePayload { limit: MAX_IMPORT_BYTES });
+        assert_eq!(error, ImportError::PayloadTooLarge { limit: MAX_IMPORT_BYTES });
     }
 }
 
@@ -316,14 +316,15 @@ fn merges_instance_split_across_fields() {
 #[test]
 fn export_import_round_trip() {
     let sent = import(vec![entry("n", "w"), entry("m", "v")]).expect("sound");
-    let mut ours = sent.instances.clone();
-    for row in &mut ours {
+    let mut exported = sent.instances.clone();
+    for row in &mut exported {
         Arc::make_mut(&mut row.node).peer_name = "".into();
         Arc::make_mut(&mut row.service).peer_name = "".into();
     }
-    let again = service("web", &crate::export::service_payload(&ours).encode_to_vec(), &local())
-        .expect("sound");
-    for (before, after) in sent.instances.iter().zip(&again.instances) {
+    let reimported =
+        service("web", &crate::export::service_payload(&exported).encode_to_vec(), &local())
+            .expect("sound");
+    for (before, after) in sent.instances.iter().zip(&reimported.instances) {
         assert_eq!((&before.node, &before.service), (&after.node, &after.service));
         assert_eq!(after.checks.len(), 1);
     }

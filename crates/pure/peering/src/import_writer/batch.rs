@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use model::{CheckServiceNode, Str};
 use state::{ImportedService, MAX_IMPORT_BYTES};
 
-use super::entries::packed;
+use super::entries::pack;
 use crate::{ImportRequest, Ticket};
 
 /// Returns the services of each of the next log entries: `first`, plus those at the front of
@@ -16,26 +16,26 @@ pub(super) fn next_entries(
     queue: &mut VecDeque<(Ticket, ImportRequest)>,
     tickets: &mut Vec<Ticket>,
 ) -> Vec<Vec<ImportedService>> {
-    let mut bytes = bytes_of(&first);
+    let mut bytes = approximate_size(&first);
     if bytes > MAX_IMPORT_BYTES {
         return parts(first).map(|part| vec![part]).collect();
     }
     let mut services = vec![first];
     while let Some((ticket, service)) = pop_service(queue, MAX_IMPORT_BYTES - bytes) {
-        bytes += bytes_of(&service);
+        bytes += approximate_size(&service);
         tickets.push(ticket);
         services.push(service);
     }
     vec![services]
 }
 
-/// Pops the front of the queue if it is a service of at most `room` bytes.
+/// Pops the front of the queue if it is a service of at most `budget` bytes.
 fn pop_service(
     queue: &mut VecDeque<(Ticket, ImportRequest)>,
-    room: usize,
+    budget: usize,
 ) -> Option<(Ticket, ImportedService)> {
     match queue.front()? {
-        (_, ImportRequest::Service(service)) if bytes_of(service) <= room => {}
+        (_, ImportRequest::Service(service)) if approximate_size(service) <= budget => {}
         _ => return None,
     }
     match queue.pop_front()? {
@@ -48,7 +48,7 @@ fn pop_service(
 /// Instances must be sorted by lowercase node name and service ID, as the link delivers them.
 fn parts(service: ImportedService) -> impl Iterator<Item = ImportedService> {
     let ImportedService { namespace, name, instances, .. } = service;
-    let parts = packed(instances, CheckServiceNode::approximate_bytes);
+    let parts = pack(instances, CheckServiceNode::approximate_bytes);
     let starts: Vec<Option<(Str, Str)>> =
         parts.iter().skip(1).map(|part| part.first().map(key)).chain([None]).collect();
     let mut from = None;
@@ -62,7 +62,7 @@ fn key(instance: &CheckServiceNode) -> (Str, Str) {
     (instance.node.node.to_lowercase().into(), instance.service.id.to_lowercase().into())
 }
 
-fn bytes_of(service: &ImportedService) -> usize {
+fn approximate_size(service: &ImportedService) -> usize {
     service.name.len()
         + service.instances.iter().map(CheckServiceNode::approximate_bytes).sum::<usize>()
 }
@@ -104,7 +104,7 @@ mod tests {
             from: None,
             until: None,
         };
-        assert!(bytes_of(&service) > MAX_IMPORT_BYTES);
+        assert!(approximate_size(&service) > MAX_IMPORT_BYTES);
         let parts: Vec<ImportedService> = parts(service).collect();
         let key = |node: &str| Some((Str::from(node), Str::from("web")));
         let ranges: Vec<_> = parts

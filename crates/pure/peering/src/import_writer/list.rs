@@ -5,12 +5,12 @@
 use model::QualifiedName;
 use state::{Command, Store};
 
-use super::{ImportWriterOptions, removals::removals};
-use crate::{PeerList, identity::proxy_of, pruning::Pruning};
+use super::{ImportWriterOptions, removals::removal_commands};
+use crate::{PeerList, identity::qualified_proxy_name, pruning::Pruning};
 
 /// Returns commands that remove the peer's stored services that `list` does not keep. The peer's
 /// rows must not change before they are applied; the stream guarantees this by waiting for them.
-pub(super) fn without_unlisted(
+pub(super) fn remove_unlisted(
     list: &PeerList,
     pruning: &mut Pruning,
     store: &Store,
@@ -20,23 +20,27 @@ pub(super) fn without_unlisted(
         Some(names) => names.into_iter().collect(),
         None => store.imported_names(&options.partition, &options.peer_name),
     };
-    without(names.into_iter().filter(|name| !list.keeps(name)), store, options)
+    remove_existing(names.into_iter().filter(|name| !list.keeps(name)), store, options)
 }
 
 /// Returns commands that remove the synthetic proxies of `services`.
-pub(super) fn without_proxies(
+pub(super) fn remove_proxies(
     services: &[QualifiedName],
     store: &Store,
     options: &ImportWriterOptions,
 ) -> Vec<Command> {
-    without(services.iter().map(proxy_of), store, options)
+    remove_existing(services.iter().map(qualified_proxy_name), store, options)
 }
 
-fn without(
+fn remove_existing(
     names: impl Iterator<Item = QualifiedName>,
     store: &Store,
     options: &ImportWriterOptions,
 ) -> Vec<Command> {
     let ImportWriterOptions { id, epoch, partition, peer_name, .. } = options;
-    removals(names.filter(|name| store.has_imported(partition, peer_name, name)), id, *epoch)
+    removal_commands(
+        names.filter(|name| store.has_imported(partition, peer_name, name)),
+        id,
+        *epoch,
+    )
 }

@@ -14,36 +14,36 @@ use crate::import::qualified_name;
 
 /// Narrowed imports may replace up to one in this many of a service's bytes before it is written in
 /// full again. Until then, the replaced rows still count against the peer's budget.
-const OUTDATED_SHARE: usize = 4;
+const MAX_REPLACED_DIVISOR: usize = 4;
 
 /// Narrows the imports of one stream. The first update of each service is written in full, so a new
 /// stream repairs whatever is stored.
 #[derive(Debug)]
 pub(super) struct Narrowing {
     scope: Scope,
-    wholes: BTreeMap<QualifiedName, Whole>,
+    full_writes: BTreeMap<QualifiedName, FullWrite>,
 }
 
 /// Size accounting for a service since this stream last wrote it in full.
 #[derive(Debug)]
-struct Whole {
+struct FullWrite {
     /// Size of the rows in the full write, in bytes.
     bytes: usize,
     /// Size of the rows since replaced by narrowed imports, in bytes.
-    outdated: usize,
+    replaced_bytes: usize,
 }
 
 /// The received and the stored rows of one service on one node.
 #[derive(Debug, Default)]
-struct OnNode<'a> {
-    sent: Vec<&'a CheckServiceNode>,
+struct NodeRows<'a> {
+    received: Vec<&'a CheckServiceNode>,
     stored: Vec<&'a CheckServiceNode>,
 }
 
 impl Narrowing {
     /// Creates the state for a new stream. `peer_name` is the local name of the peer.
     pub(super) fn new(partition: &str, peer_name: &str) -> Self {
-        Self { scope: Scope::peer(partition, peer_name), wholes: BTreeMap::new() }
+        Self { scope: Scope::peer(partition, peer_name), full_writes: BTreeMap::new() }
     }
 
     /// Returns a smaller command with the same effect on `store`, if there is one.
@@ -60,7 +60,7 @@ impl Narrowing {
             // Services may share a node, so writing the first can change what the second needs to
             // write.
             several => {
-                several.iter().for_each(|service| self.written(service));
+                several.iter().for_each(|service| self.record_full_write(service));
                 None
             }
         }
@@ -73,36 +73,36 @@ impl Narrowing {
         service: &ImportedService,
         store: &Store,
     ) -> Option<Vec<ImportedService>> {
-        let changes = match self.wholes.get_mut(&key_of(service)) {
-            Some(whole) if is_whole(service) => {
-                narrower(service, &stored(store, &self.scope, service), whole)
+        let changes = match self.full_writes.get_mut(&service_key(service)) {
+            Some(full_write) if is_complete(service) => {
+                changed_nodes(service, &stored(store, &self.scope, service), full_write)
             }
             _ => None,
         };
         if changes.is_none() {
-            self.written(service);
+            self.record_full_write(service);
         }
         changes
     }
 
     /// Records that a service is written without narrowing.
-    fn written(&mut self, service: &ImportedService) {
-        if is_whole(service) {
-            let bytes = bytes_of(&service.instances);
-            self.wholes.insert(key_of(service), Whole { bytes, outdated: 0 });
+    fn record_full_write(&mut self, service: &ImportedService) {
+        if is_complete(service) {
+            let bytes = approximate_size(&service.instances);
+            self.full_writes.insert(service_key(service), FullWrite { bytes, replaced_bytes: 0 });
         } else {
-            self.wholes.remove(&key_of(service));
+            self.full_writes.remove(&service_key(service));
         }
     }
 }
 
 /// Returns `true` for a complete, non-empty service. Parts are budgeted separately, and removals
 /// not at all.
-fn is_whole(service: &ImportedService) -> bool {
+fn is_complete(service: &ImportedService) -> bool {
     service.from.is_none() && service.until.is_none() && !service.instances.is_empty()
 }
 
-fn key_of(service: &ImportedService) -> QualifiedName {
+fn service_key(service: &ImportedService) -> QualifiedName {
     qualified_name(service).folded()
 }
 
@@ -118,30 +118,32 @@ fn stored(store: &Store, scope: &Scope, service: &ImportedService) -> Vec<CheckS
 }
 
 /// Returns one part per changed node, or `None` if too much has changed.
-fn narrower(
+fn changed_nodes(
     service: &ImportedService,
     stored: &[CheckServiceNode],
-    whole: &mut Whole,
+    full_write: &mut FullWrite,
 ) -> Option<Vec<ImportedService>> {
-    let mut nodes: BTreeMap<String, OnNode<'_>> = BTreeMap::new();
+    let mut nodes: BTreeMap<String, NodeRows<'_>> = BTreeMap::new();
     for row in &service.instances {
-        nodes.entry(row.node.node.to_lowercase()).or_default().sent.push(row);
+        nodes.entry(row.node.node.to_lowercase()).or_default().received.push(row);
     }
     for row in stored {
         nodes.entry(row.node.node.to_lowercase()).or_default().stored.push(row);
     }
-    nodes.retain(|_, rows| !rows.are_same());
-    let replaced: usize = nodes.values().map(|rows| bytes_of(rows.stored.iter().copied())).sum();
-    let outdated = whole.outdated.saturating_add(replaced);
-    let sent: usize = nodes.values().map(|rows| bytes_of(rows.sent.iter().copied())).sum();
-    if outdated.max(sent) > whole.bytes / OUTDATED_SHARE {
+    nodes.retain(|_, rows| !rows.is_unchanged());
+    let replaced: usize =
+        nodes.values().map(|rows| approximate_size(rows.stored.iter().copied())).sum();
+    let total_replaced = full_write.replaced_bytes.saturating_add(replaced);
+    let received: usize =
+        nodes.values().map(|rows| approximate_size(rows.received.iter().copied())).sum();
+    if total_replaced.max(received) > full_write.bytes / MAX_REPLACED_DIVISOR {
         return None;
     }
-    whole.outdated = outdated;
-    let part = |(node, rows): (String, OnNode<'_>)| ImportedService {
+    full_write.replaced_bytes = total_replaced;
+    let part = |(node, rows): (String, NodeRows<'_>)| ImportedService {
         namespace: service.namespace.clone(),
         name: service.name.clone(),
-        instances: rows.sent.into_iter().cloned().collect(),
+        instances: rows.received.into_iter().cloned().collect(),
         // Appending NUL gives the smallest name greater than `node`.
         until: Some((format!("{node}\0").into(), Str::default())),
         from: Some((node.into(), Str::default())),
@@ -149,27 +151,27 @@ fn narrower(
     Some(nodes.into_iter().map(part).collect())
 }
 
-impl OnNode<'_> {
+impl NodeRows<'_> {
     /// Returns `true` if writing the received rows would change nothing.
-    fn are_same(&self) -> bool {
-        let Self { sent, stored } = self;
-        sent.len() == stored.len()
-            && sent.iter().zip(stored).all(|(sent, stored)| is_same(sent, stored))
+    fn is_unchanged(&self) -> bool {
+        let Self { received, stored } = self;
+        received.len() == stored.len()
+            && received.iter().zip(stored).all(|(received, stored)| is_same(received, stored))
     }
 }
 
 /// Compares rows conservatively: differences that the store would normalize away only cause a
 /// redundant write.
-fn is_same(sent: &CheckServiceNode, stored: &CheckServiceNode) -> bool {
-    sent.node.same_content(&stored.node)
-        && is_same_service(&sent.service, &stored.service)
-        && sent.checks.len() == stored.checks.len()
-        && sent.checks.iter().zip(&stored.checks).all(|(check, stored)| {
+fn is_same(received: &CheckServiceNode, stored: &CheckServiceNode) -> bool {
+    received.node.same_content(&stored.node)
+        && is_same_service(&received.service, &stored.service)
+        && received.checks.len() == stored.checks.len()
+        && received.checks.iter().zip(&stored.checks).all(|(check, stored)| {
             let mut check = HealthCheck::clone(check);
             if !check.service_id.is_empty() {
                 // Stored checks copy these fields from their service; peers omit them.
-                check.service_name = sent.service.service.clone();
-                check.service_tags = sent.service.tags.clone();
+                check.service_name = received.service.service.clone();
+                check.service_tags = received.service.tags.clone();
             }
             check.same_content(stored)
         })
@@ -177,16 +179,16 @@ fn is_same(sent: &CheckServiceNode, stored: &CheckServiceNode) -> bool {
 
 /// Compares services, ignoring the virtual IP that the local store assigns to mesh services. Peers
 /// never send it.
-fn is_same_service(sent: &NodeService, stored: &NodeService) -> bool {
-    let Some(own) = stored.tagged_addresses.get(VIRTUAL_ADDRESS) else {
-        return sent.same_content(stored);
+fn is_same_service(received: &NodeService, stored: &NodeService) -> bool {
+    let Some(virtual_address) = stored.tagged_addresses.get(VIRTUAL_ADDRESS) else {
+        return received.same_content(stored);
     };
-    let mut sent = sent.clone();
-    sent.tagged_addresses.insert(VIRTUAL_ADDRESS.into(), own.clone());
-    sent.same_content(stored)
+    let mut received = received.clone();
+    received.tagged_addresses.insert(VIRTUAL_ADDRESS.into(), virtual_address.clone());
+    received.same_content(stored)
 }
 
-fn bytes_of<'a>(rows: impl IntoIterator<Item = &'a CheckServiceNode>) -> usize {
+fn approximate_size<'a>(rows: impl IntoIterator<Item = &'a CheckServiceNode>) -> usize {
     rows.into_iter().map(CheckServiceNode::approximate_bytes).sum()
 }
 

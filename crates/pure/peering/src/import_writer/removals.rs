@@ -3,13 +3,13 @@
 use model::{QualifiedName, Str};
 use state::{Command, ImportedService};
 
-use super::entries::packed;
+use super::entries::pack;
 
 /// Encoding overhead per service in a log entry (field names and lengths), in bytes.
-const SERVICE_BYTES: usize = 64;
+const SERVICE_OVERHEAD_BYTES: usize = 64;
 
 /// Returns commands that remove all rows of the named services. `id` is the local peering ID.
-pub(super) fn removals(
+pub(super) fn removal_commands(
     names: impl IntoIterator<Item = QualifiedName>,
     id: &Str,
     epoch: u64,
@@ -21,10 +21,11 @@ pub(super) fn removals(
         from: None,
         until: None,
     });
-    let bytes_of =
-        |service: &ImportedService| SERVICE_BYTES + service.namespace.len() + service.name.len();
+    let encoded_size = |service: &ImportedService| {
+        SERVICE_OVERHEAD_BYTES + service.namespace.len() + service.name.len()
+    };
     let command = |services| Command::ReplaceImported { id: id.clone(), epoch, services };
-    packed(services, bytes_of).into_iter().map(command).collect()
+    pack(services, encoded_size).into_iter().map(command).collect()
 }
 
 #[cfg(test)]
@@ -39,7 +40,7 @@ mod tests {
             namespace: "n".repeat(length).into(),
             name: format!("{number:0length$}").into(),
         };
-        let commands = removals((0..count).map(name), &"an-id".into(), u64::MAX);
+        let commands = removal_commands((0..count).map(name), &"an-id".into(), u64::MAX);
         let size = |command: Command| {
             let Command::ReplaceImported { services, .. } = &command else { panic!("{command:?}") };
             let size = services.len();

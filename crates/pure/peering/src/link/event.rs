@@ -26,7 +26,7 @@ pub enum Event {
         result: Result<(), String>,
     },
     /// Requests an immediate proof that the imported data is current.
-    AskForProof {
+    RequestProof {
         /// Non-zero, increasing sequence number. The responding proof carries this number or a
         /// higher one.
         number: u64,
@@ -49,13 +49,13 @@ pub struct ExportsChanged {
     /// Any service may have been exported or unexported, or gained or lost its synthetic proxy.
     pub list: bool,
     /// Like `list`, but limited to these lowercase names.
-    pub relisted: BTreeSet<Str>,
+    pub list_names: BTreeSet<Str>,
     /// Lowercase names of services whose instances, checks, nodes or discovery chain changed. Names
     /// that are not exported are ignored.
     pub names: BTreeSet<Str>,
     /// Subset of `names` that gained or lost an instance. These are resent even if the payload is
     /// unchanged, because the peer may have moved the instance to another service in the meantime.
-    pub regrouped: BTreeSet<Str>,
+    pub membership_changed: BTreeSet<Str>,
     /// The mesh gateways changed.
     pub gateways: bool,
     /// The CA roots changed.

@@ -7,7 +7,7 @@ use imbl::OrdSet;
 use model::{Str, catalog::SIDECAR_SUFFIX};
 use wire::fields::put_field;
 
-use crate::{ExportSource, resource::ENTRIES};
+use crate::{ExportSource, resource::ENTRIES_FIELD};
 
 /// Maximum number of individually invalidated names. Beyond this, the whole list is re-read.
 const MAX_STALE: usize = 4_096;
@@ -17,7 +17,7 @@ const MAX_STALE: usize = 4_096;
 pub(super) struct ExportList {
     names: OrdSet<Str>,
     /// `names`, keyed by the lowercase form that change notifications use.
-    by_fold: BTreeMap<Str, Str>,
+    by_lowercase: BTreeMap<Str, Str>,
     /// Lowercase names to re-read.
     stale: BTreeSet<Str>,
     all_are_stale: bool,
@@ -25,7 +25,7 @@ pub(super) struct ExportList {
 
 /// Result of re-reading the stale names.
 #[derive(Debug)]
-pub(super) struct Reading {
+pub(super) struct ListRefresh {
     /// Re-read names that are exported, whether new or not; sorted.
     pub(super) listed: Vec<Str>,
     /// Names removed from the list, including those replaced by a different spelling.
@@ -41,7 +41,7 @@ impl ExportList {
 
     /// Returns the listed spelling of a lowercase name.
     pub(super) fn spelling(&self, folded: &str) -> Option<&Str> {
-        self.by_fold.get(folded)
+        self.by_lowercase.get(folded)
     }
 
     pub(super) fn is_stale(&self) -> bool {
@@ -62,30 +62,30 @@ impl ExportList {
     }
 
     /// Re-reads the stale names from `source`.
-    pub(super) fn read(&mut self, source: &dyn ExportSource) -> Reading {
+    pub(super) fn refresh(&mut self, source: &dyn ExportSource) -> ListRefresh {
         let stale = std::mem::take(&mut self.stale);
-        let (before, found) = if std::mem::take(&mut self.all_are_stale) {
-            (std::mem::take(&mut self.by_fold), source.services())
+        let (previous, found) = if std::mem::take(&mut self.all_are_stale) {
+            (std::mem::take(&mut self.by_lowercase), source.services())
         } else {
-            let before = stale.iter().filter_map(|name| self.by_fold.remove_entry(name));
-            (before.collect(), source.services_among(&stale))
+            let previous = stale.iter().filter_map(|name| self.by_lowercase.remove_entry(name));
+            (previous.collect(), source.services_among(&stale))
         };
-        let now = by_fold(found);
+        let current = by_lowercase(found);
         let sorted = |names: &BTreeMap<Str, Str>| names.values().cloned().collect::<BTreeSet<_>>();
-        let (old, new) = (sorted(&before), sorted(&now));
-        let gone: Vec<Str> = old.difference(&new).cloned().collect();
-        for name in &gone {
+        let (old, new) = (sorted(&previous), sorted(&current));
+        let removed: Vec<Str> = old.difference(&new).cloned().collect();
+        for name in &removed {
             self.names.remove(name);
         }
         self.names.extend(new.difference(&old).cloned());
-        self.by_fold.extend(now);
-        Reading { has_changed: old != new, listed: new.into_iter().collect(), gone }
+        self.by_lowercase.extend(current);
+        ListRefresh { has_changed: old != new, listed: new.into_iter().collect(), gone: removed }
     }
 
     /// Returns the encoded ExportedServiceList.
     pub(super) fn payload(&self) -> Vec<u8> {
         let mut payload = Vec::new();
-        self.names.iter().for_each(|name| put_field(&mut payload, ENTRIES, name.as_bytes()));
+        self.names.iter().for_each(|name| put_field(&mut payload, ENTRIES_FIELD, name.as_bytes()));
         payload
     }
 }
@@ -95,16 +95,16 @@ impl ExportList {
 /// Stores are case-insensitive, so two spellings are one service to the peer, and withdrawing one
 /// would remove both. Synthetic proxy names are dropped: as services they have no instances to
 /// send, and would overwrite the peer's proxies with an empty set.
-fn by_fold(names: Vec<Str>) -> BTreeMap<Str, Str> {
-    let mut by_fold = BTreeMap::new();
+fn by_lowercase(names: Vec<Str>) -> BTreeMap<Str, Str> {
+    let mut by_lowercase = BTreeMap::new();
     for name in names {
         let folded = name.to_lowercase();
         if !folded.ends_with(SIDECAR_SUFFIX) {
             let folded = if *folded == *name { name.clone() } else { folded.into() };
-            by_fold.entry(folded).or_insert(name);
+            by_lowercase.entry(folded).or_insert(name);
         }
     }
-    by_fold
+    by_lowercase
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use wire::peerstream::replication_message::{
 
 use super::Role;
 use crate::Resource;
-use crate::identity::sent_name;
+use crate::identity::wire_tenancy_name;
 
 /// Returns a dialer's Open, followed by the subscriptions in Consul's order. An acceptor must not
 /// subscribe to server addresses, because storing them would make it a dialer (`peering/T-33`).
@@ -26,7 +26,7 @@ pub(super) fn first_frames(role: &Role, partition: &str) -> VecDeque<Replication
             peer_id: peer_id.clone(),
             stream_secret_id: secret.expose().clone(),
             remote: Some(RemoteInfo {
-                partition: sent_name(partition),
+                partition: wire_tenancy_name(partition),
                 datacenter: datacenter.to_string(),
                 locality: None,
             }),
@@ -51,7 +51,7 @@ pub(super) const fn heartbeat(
 }
 
 /// Builds a heartbeat that requests an immediate proof.
-pub(super) const fn ask(number: u64) -> ReplicationMessage {
+pub(super) const fn proof_request(number: u64) -> ReplicationMessage {
     frame(Payload::Heartbeat(Heartbeat { proof: None, ask: number, oversized: Vec::new() }))
 }
 

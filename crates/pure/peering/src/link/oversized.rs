@@ -5,21 +5,24 @@ use std::collections::BTreeMap;
 use model::Str;
 use wire::peerstream::replication_message::Oversized;
 
-use crate::clip::clip;
+use crate::truncate::truncate_untrusted;
 
 /// Maximum number of resources written to or read from one heartbeat.
-const MAX_NAMED: usize = 16;
+const MAX_REPORTED: usize = 16;
 
 /// Builds the list for an outgoing heartbeat.
-pub(super) fn write(too_large: &BTreeMap<Str, usize>) -> Vec<Oversized> {
-    let named = too_large.iter().take(MAX_NAMED);
-    named
-        .map(|(id, bytes)| Oversized { resource_id: clip(id).to_owned(), bytes: *bytes as u64 })
+pub(super) fn to_wire(too_large: &BTreeMap<Str, usize>) -> Vec<Oversized> {
+    let entries = too_large.iter().take(MAX_REPORTED);
+    entries
+        .map(|(id, bytes)| Oversized {
+            resource_id: truncate_untrusted(id).to_owned(),
+            bytes: *bytes as u64,
+        })
         .collect()
 }
 
 /// Parses the list in a peer's heartbeat, bounding the entry count and name length.
-pub(super) fn read(oversized: &[Oversized]) -> BTreeMap<Str, u64> {
-    let named = oversized.iter().take(MAX_NAMED);
-    named.map(|one| (clip(&one.resource_id).into(), one.bytes)).collect()
+pub(super) fn from_wire(oversized: &[Oversized]) -> BTreeMap<Str, u64> {
+    let entries = oversized.iter().take(MAX_REPORTED);
+    entries.map(|entry| (truncate_untrusted(&entry.resource_id).into(), entry.bytes)).collect()
 }

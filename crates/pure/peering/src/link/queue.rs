@@ -20,24 +20,24 @@ pub(super) enum ResourceKey {
 pub(super) struct Queue {
     /// Queued keys by position, increasing from front to back.
     order: BTreeMap<i64, ResourceKey>,
-    places: BTreeMap<ResourceKey, i64>,
+    positions: BTreeMap<ResourceKey, i64>,
 }
 
 impl Queue {
     /// Appends `key`, unless it is already queued.
     pub(super) fn push(&mut self, key: ResourceKey) {
-        if let Entry::Vacant(entry) = self.places.entry(key.clone()) {
-            let place = self.order.last_key_value().map_or(0, |(last, _)| last + 1);
-            self.order.insert(*entry.insert(place), key);
+        if let Entry::Vacant(entry) = self.positions.entry(key.clone()) {
+            let position = self.order.last_key_value().map_or(0, |(last, _)| last + 1);
+            self.order.insert(*entry.insert(position), key);
         }
     }
 
     /// Moves or inserts `key` at the front.
     pub(super) fn push_front(&mut self, key: ResourceKey) {
         self.remove(&key);
-        let place = self.order.first_key_value().map_or(0, |(first, _)| first - 1);
-        self.places.insert(key.clone(), place);
-        self.order.insert(place, key);
+        let position = self.order.first_key_value().map_or(0, |(first, _)| first - 1);
+        self.positions.insert(key.clone(), position);
+        self.order.insert(position, key);
     }
 
     pub(super) fn front(&self) -> Option<&ResourceKey> {
@@ -46,13 +46,13 @@ impl Queue {
 
     pub(super) fn pop(&mut self) {
         if let Some((_, key)) = self.order.pop_first() {
-            self.places.remove(&key);
+            self.positions.remove(&key);
         }
     }
 
     pub(super) fn remove(&mut self, key: &ResourceKey) {
-        if let Some(place) = self.places.remove(key) {
-            self.order.remove(&place);
+        if let Some(position) = self.positions.remove(key) {
+            self.order.remove(&position);
         }
     }
 

@@ -6,9 +6,9 @@ use std::collections::BTreeSet;
 use wire::peerstream::replication_message::Request;
 
 use crate::Resource;
-use crate::clip::clip;
+use crate::truncate::truncate_untrusted;
 
-pub(super) enum Meaning {
+pub(super) enum RequestKind {
     /// The peer subscribes to this resource type.
     Subscription(Resource),
     /// The peer accepted a response.
@@ -19,19 +19,19 @@ pub(super) enum Meaning {
 
 /// Validates and classifies a Request. An error ends the stream with InvalidArgument. `remote_id`
 /// is set only on a dialer.
-pub(super) fn read(
+pub(super) fn classify(
     request: &Request,
     remote_id: Option<&str>,
     subscriptions: &BTreeSet<Resource>,
-) -> Result<Meaning, String> {
+) -> Result<RequestKind, String> {
     let Some(resource) = Resource::from_url(&request.resource_url) else {
-        let url = clip(&request.resource_url);
+        let url = truncate_untrusted(&request.resource_url);
         return Err(format!("subscription request to unknown resource URL: {url}"));
     };
     if subscriptions.contains(&resource) {
         return Ok(match &request.error {
-            Some(error) => Meaning::Nack(clip(&error.message).to_owned()),
-            None => Meaning::Ack,
+            Some(error) => RequestKind::Nack(truncate_untrusted(&error.message).to_owned()),
+            None => RequestKind::Ack,
         });
     }
     let rule = "initial subscription requests for a resource type must";
@@ -39,7 +39,7 @@ pub(super) fn read(
         && !request.peer_id.is_empty()
         && request.peer_id != expected
     {
-        let got = clip(&request.peer_id);
+        let got = truncate_untrusted(&request.peer_id);
         return Err(format!(
             "{rule} have consistent PeerID values: got={got:?} expected={expected:?}"
         ));
@@ -52,5 +52,5 @@ pub(super) fn read(
             "initial subscription request for a resource type must not contain an error".to_owned()
         );
     }
-    Ok(Meaning::Subscription(resource))
+    Ok(RequestKind::Subscription(resource))
 }

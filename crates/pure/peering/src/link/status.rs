@@ -9,7 +9,7 @@ use crate::PeerList;
 
 /// A NACK sent or received, with its timestamp.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Complaint {
+pub struct NackRecord {
     /// Time on the link's clock, in milliseconds.
     pub at: u64,
     pub message: String,
@@ -17,13 +17,13 @@ pub struct Complaint {
 
 /// A successful proof that the imported data exactly matches the peer's exports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Verified {
+pub struct VerifiedProof {
     /// Time on the link's clock, in milliseconds.
     pub at: u64,
     /// Index of the peer's store that the proof covers.
     pub index: u64,
     /// Highest proof request number that the peer had received; 0 if none.
-    pub answers: u64,
+    pub request_number: u64,
 }
 
 /// Status of a stream. Cloned on every event, so long lists use structural sharing. Times are in
@@ -33,7 +33,7 @@ pub struct LinkStatus {
     /// Time at which the stream started.
     pub connected_at: u64,
     /// Time of the last frame of any kind from the peer. Determines whether the peering is active.
-    pub last_heard_any: Option<u64>,
+    pub last_frame: Option<u64>,
     /// Time of the peer's last heartbeat.
     pub last_heartbeat: Option<u64>,
     /// Time of the last successful import.
@@ -43,24 +43,24 @@ pub struct LinkStatus {
     /// Time of the peer's last ACK or subscription.
     pub last_ack: Option<u64>,
     /// `true` if the peer sends proofs, which only Proconsul does.
-    pub proves: bool,
+    pub supports_proofs: bool,
     /// The last verified proof on this stream. Consul sends none.
-    pub verified: Option<Verified>,
+    pub verified: Option<VerifiedProof>,
     /// `true` if the last heartbeat had no proof. From a peer that supports proofs, this means that
     /// it has unsent data.
-    pub withheld: bool,
+    pub proof_withheld: bool,
     /// `true` if received resources are waiting to be committed.
     pub importing: bool,
     /// `true` if the peer's list and every service on it have been imported.
     pub received_all: bool,
-    /// `true` if all exports as of `told` were sent and acknowledged.
+    /// `true` if all exports as of `notified_index` were sent and acknowledged.
     pub sent_all: bool,
     /// Local store index up to which changes were reported to this stream.
-    pub told: u64,
+    pub notified_index: u64,
     /// The last NACK from the peer; cleared once it has acknowledged all exports.
-    pub last_nack: Option<Complaint>,
+    pub last_nack: Option<NackRecord>,
     /// The last NACK sent to the peer; cleared once no rejected resource is outstanding.
-    pub last_refusal: Option<Complaint>,
+    pub last_rejection: Option<NackRecord>,
     /// The peer's service list, as last imported.
     pub imported: PeerList,
     /// The local service list, as last sent.

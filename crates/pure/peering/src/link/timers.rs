@@ -11,7 +11,7 @@ pub(super) const RECEIVE_TIMEOUT_MS: u64 = 120_000;
 pub(super) struct Timers {
     next_heartbeat: u64,
     /// `true` if a heartbeat is due but not yet sent.
-    heartbeat_waits: bool,
+    heartbeat_pending: bool,
     receive_deadline: u64,
     /// `true` while the caller reads frames. The receive timeout is suspended otherwise.
     reading: bool,
@@ -21,13 +21,13 @@ impl Timers {
     pub(super) const fn new(now: u64) -> Self {
         Self {
             next_heartbeat: now.saturating_add(HEARTBEAT_MS),
-            heartbeat_waits: false,
+            heartbeat_pending: false,
             receive_deadline: now.saturating_add(RECEIVE_TIMEOUT_MS),
             reading: true,
         }
     }
 
-    pub(super) const fn heard_heartbeat(&mut self, now: u64) {
+    pub(super) const fn on_heartbeat(&mut self, now: u64) {
         self.receive_deadline = now.saturating_add(RECEIVE_TIMEOUT_MS);
     }
 
@@ -51,10 +51,10 @@ impl Timers {
     /// Returns `true` if a heartbeat should be sent now, and clears the pending flag.
     pub(super) fn take_heartbeat(&mut self, now: u64) -> bool {
         self.tick(now);
-        std::mem::take(&mut self.heartbeat_waits)
+        std::mem::take(&mut self.heartbeat_pending)
     }
 
-    pub(super) fn next(&self) -> u64 {
+    pub(super) fn next_deadline(&self) -> u64 {
         if self.reading {
             self.next_heartbeat.min(self.receive_deadline)
         } else {
@@ -66,7 +66,7 @@ impl Timers {
         if now < self.next_heartbeat {
             return;
         }
-        self.heartbeat_waits = true;
+        self.heartbeat_pending = true;
         let regular = self.next_heartbeat.saturating_add(HEARTBEAT_MS);
         // After a long suspension, skip the missed heartbeats.
         self.next_heartbeat =
@@ -84,17 +84,17 @@ mod tests {
         assert!(!timers.take_heartbeat(15_999));
         assert!(timers.take_heartbeat(16_003));
         assert!(!timers.take_heartbeat(16_004));
-        assert_eq!(timers.next(), 31_000);
+        assert_eq!(timers.next_deadline(), 31_000);
         // After a suspension, only one heartbeat is due.
         assert!(timers.take_heartbeat(90_000));
-        assert_eq!(timers.next(), 105_000);
+        assert_eq!(timers.next_deadline(), 105_000);
     }
 
     #[test]
     fn an_unsent_heartbeat_does_not_make_the_timer_spin() {
         let mut timers = Timers::new(0);
         assert!(!timers.expired(15_000));
-        assert_eq!(timers.next(), 30_000);
+        assert_eq!(timers.next_deadline(), 30_000);
         assert!(timers.take_heartbeat(15_001));
     }
 

@@ -13,34 +13,34 @@ pub(super) const MAX_BYTES: usize = 1024 * 1024;
 
 #[derive(Debug, Default)]
 pub(super) struct Window {
-    sent: BTreeMap<u64, (ResourceKey, usize)>,
+    in_flight: BTreeMap<u64, (ResourceKey, usize)>,
     bytes: usize,
 }
 
 impl Window {
     /// Returns `true` if a response of this size may be sent now.
     pub(super) fn fits(&self, bytes: usize) -> bool {
-        self.sent.is_empty()
-            || (self.sent.len() < MAX_FRAMES && self.bytes.saturating_add(bytes) <= MAX_BYTES)
+        self.in_flight.is_empty()
+            || (self.in_flight.len() < MAX_FRAMES && self.bytes.saturating_add(bytes) <= MAX_BYTES)
     }
 
     pub(super) fn contains(&self, key: &ResourceKey) -> bool {
-        self.sent.values().any(|(sent, _)| sent == key)
+        self.in_flight.values().any(|(sent, _)| sent == key)
     }
 
     pub(super) fn insert(&mut self, nonce: u64, key: ResourceKey, bytes: usize) {
         self.bytes = self.bytes.saturating_add(bytes);
-        self.sent.insert(nonce, (key, bytes));
+        self.in_flight.insert(nonce, (key, bytes));
     }
 
     /// Removes the response with this nonce and returns its key, or `None` if the nonce is unknown.
     pub(super) fn remove(&mut self, nonce: u64) -> Option<ResourceKey> {
-        let (key, bytes) = self.sent.remove(&nonce)?;
+        let (key, bytes) = self.in_flight.remove(&nonce)?;
         self.bytes = self.bytes.saturating_sub(bytes);
         Some(key)
     }
 
     pub(super) fn len(&self) -> usize {
-        self.sent.len()
+        self.in_flight.len()
     }
 }

@@ -5,82 +5,82 @@ use peering::{Effect, Event, ImportRequest};
 use wire::peerstream::ExportedServiceList;
 use wire::type_url;
 
+use crate::catalog::FakeCatalog;
 use crate::rules::acceptor;
 use crate::scripted::{subscription, upsert};
-use crate::shop::Shop;
-use crate::world::World;
+use crate::simulation::Simulation;
 
-fn world(acceptor: Shop) -> World {
-    World::new(Shop::new("east"), acceptor, 20)
+fn world(acceptor: FakeCatalog) -> Simulation {
+    Simulation::new(FakeCatalog::new("east"), acceptor, 20)
 }
 
-fn shop(services: &[&str]) -> Shop {
-    let mut shop = Shop::new("west");
+fn shop(services: &[&str]) -> FakeCatalog {
+    let mut catalog = FakeCatalog::new("west");
     for service in services {
-        shop.export(service, 1);
+        catalog.export(service, 1);
     }
-    shop.gateway("west-node", ("203.0.113.7", 8443));
-    shop
+    catalog.gateway("west-node", ("203.0.113.7", 8443));
+    catalog
 }
 
 /// As a service it has no instances, so sending it would empty the proxy of the same name.
 #[test]
 fn proxy_name_is_not_sent_as_a_service() {
-    let mut shop = shop(&["web"]);
-    shop.mesh("web");
-    shop.exported.insert("web-sidecar-proxy".into());
-    let mut world = world(shop);
-    world.run_until(1_000);
-    assert_eq!(world.dialer.services["web-sidecar-proxy"].len(), 1);
-    assert_eq!(world.dialer.list.as_deref(), Some(["web".into()].as_slice()));
+    let mut catalog = shop(&["web"]);
+    catalog.mesh("web");
+    catalog.exported.insert("web-sidecar-proxy".into());
+    let mut sim = world(catalog);
+    sim.run_until(1_000);
+    assert_eq!(sim.dialer.services["web-sidecar-proxy"].len(), 1);
+    assert_eq!(sim.dialer.list.as_deref(), Some(["web".into()].as_slice()));
 }
 
 #[test]
 fn case_variants_are_one_service() {
-    let mut shop = shop(&["web", "Web"]);
-    shop.mesh("web");
-    shop.mesh("Web");
-    let mut world = world(shop);
-    world.run_until(1_000);
+    let mut catalog = shop(&["web", "Web"]);
+    catalog.mesh("web");
+    catalog.mesh("Web");
+    let mut sim = world(catalog);
+    sim.run_until(1_000);
     let services = ["Web", "Web-sidecar-proxy", "exported-service-list"];
-    let sent = world.acceptor.sent_ids(0);
+    let sent = sim.acceptor.sent_ids(0);
     assert!(services.iter().all(|id| sent.iter().any(|sent| sent == id)), "{sent:?}");
     assert!(!sent.iter().any(|id| id.starts_with("web")), "{sent:?}");
 
     // The old spelling must be withdrawn first, or its withdrawal would remove the new one at the
     // peer.
-    let before = world.acceptor.sent.len();
-    world.acceptor_exports(|shop| shop.unexport("Web"));
-    world.run_until(2_000);
-    let sent = world.acceptor.sent_ids(before);
+    let before = sim.acceptor.sent.len();
+    sim.change_acceptor_exports(|catalog| catalog.unexport("Web"));
+    sim.run_until(2_000);
+    let sent = sim.acceptor.sent_ids(before);
     assert_eq!(sent, ["Web-sidecar-proxy", "web-sidecar-proxy", "web", "exported-service-list"]);
 }
 
 #[test]
 fn unexported_variant_withdraws_its_proxy() {
-    let mut shop = shop(&["web", "Web"]);
-    shop.mesh("Web");
-    let mut world = world(shop);
-    world.run_until(1_000);
-    let before = world.acceptor.sent.len();
-    world.acceptor_exports(|shop| shop.unexport("Web"));
-    world.run_until(2_000);
-    assert!(world.acceptor.sent_ids(before).contains(&"Web-sidecar-proxy".to_owned()));
+    let mut catalog = shop(&["web", "Web"]);
+    catalog.mesh("Web");
+    let mut sim = world(catalog);
+    sim.run_until(1_000);
+    let before = sim.acceptor.sent.len();
+    sim.change_acceptor_exports(|catalog| catalog.unexport("Web"));
+    sim.run_until(2_000);
+    assert!(sim.acceptor.sent_ids(before).contains(&"Web-sidecar-proxy".to_owned()));
 }
 
 /// The exporter tracks only what it sent on this stream, and a list keeps the proxies of listed
 /// services.
 #[test]
 fn removes_proxy_withdrawn_while_disconnected() {
-    let shop = shop(&["web", "api"]);
-    let row = shop.instances["web"].clone();
-    let mut world = world(shop);
-    world.acceptor.shop.mesh("api");
+    let catalog = shop(&["web", "api"]);
+    let row = catalog.instances["web"].clone();
+    let mut sim = world(catalog);
+    sim.acceptor.catalog.mesh("api");
     for proxy in ["web-sidecar-proxy", "api-sidecar-proxy"] {
-        world.dialer.services.insert(proxy.into(), row.clone());
+        sim.dialer.services.insert(proxy.into(), row.clone());
     }
-    world.run_until(1_000);
-    let names: Vec<&str> = world.dialer.services.keys().map(|name| &**name).collect();
+    sim.run_until(1_000);
+    let names: Vec<&str> = sim.dialer.services.keys().map(|name| &**name).collect();
     assert_eq!(names, ["api", "api-sidecar-proxy", "web"]);
 }
 

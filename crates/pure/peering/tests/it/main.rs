@@ -1,6 +1,7 @@
 //! Tests of links against each other, against scripted peers, and against recordings of Consul
 //! servers.
 
+mod catalog;
 mod ending;
 mod flow;
 mod leftovers;
@@ -11,7 +12,6 @@ mod proofs;
 mod random;
 mod rules;
 mod scripted;
-mod shop;
+mod simulation;
 mod sync;
 mod transcript;
-mod world;

@@ -8,32 +8,32 @@ use wire::peerstream::ExportedService;
 use wire::peerstream::replication_message::{Payload, Response};
 use wire::type_url;
 
+use crate::catalog::FakeCatalog;
 use crate::scripted::subscription;
-use crate::shop::Shop;
-use crate::world::World;
+use crate::simulation::Simulation;
 
-const IN_TEAM: &str = "default/team/web";
+const TEAM_WEB: &str = "default/team/web";
 
 /// Exports `web` from the default namespace and from `team`, with the same instance ID. Only the
 /// latter has a proxy.
-fn shop() -> Shop {
-    let mut shop = Shop::new("west");
-    shop.export("web", 1);
+fn catalog() -> FakeCatalog {
+    let mut catalog = FakeCatalog::new("west");
+    catalog.export("web", 1);
     let row =
         NodeService { namespace: "team".into(), ..NodeService::new("web-1".into(), "web".into()) };
-    let row = shop.row("west-node", row, &[("check", "passing")]);
-    shop.instances.insert(IN_TEAM.into(), vec![row]);
-    shop.exported.insert(IN_TEAM.into());
-    shop.mesh(IN_TEAM);
-    shop.gateway("west-node", ("203.0.113.7", 8443));
-    shop
+    let row = catalog.row("west-node", row, &[("check", "passing")]);
+    catalog.instances.insert(TEAM_WEB.into(), vec![row]);
+    catalog.exported.insert(TEAM_WEB.into());
+    catalog.mesh(TEAM_WEB);
+    catalog.gateway("west-node", ("203.0.113.7", 8443));
+    catalog
 }
 
 #[test]
 fn rows_keep_their_names_between_proconsul_clusters() {
-    let mut world = World::new(Shop::new("east"), shop(), 20);
-    world.run_until(1_000);
-    let dialer = &world.dialer;
+    let mut sim = Simulation::new(FakeCatalog::new("east"), catalog(), 20);
+    sim.run_until(1_000);
+    let dialer = &sim.dialer;
     let names: Vec<&str> = dialer.services.keys().map(|name| &**name).collect();
     assert_eq!(names, ["team/web", "team/web-sidecar-proxy", "web"]);
     let row = &dialer.services["team/web"][0].service;
@@ -42,16 +42,16 @@ fn rows_keep_their_names_between_proconsul_clusters() {
     assert_eq!((&*proxy.namespace, &*proxy.service), ("team", "web-sidecar-proxy"));
     assert_eq!(dialer.link.status().last_nack, None);
 
-    world.acceptor_exports(|shop| shop.unexport(IN_TEAM));
-    world.run_until(2_000);
-    let names: Vec<&str> = world.dialer.services.keys().map(|name| &**name).collect();
+    sim.change_acceptor_exports(|catalog| catalog.unexport(TEAM_WEB));
+    sim.run_until(2_000);
+    let names: Vec<&str> = sim.dialer.services.keys().map(|name| &**name).collect();
     assert_eq!(names, ["web"]);
 }
 
 /// Returns the responses sent to an importer whose subscription does not advertise namespace
 /// support.
-fn sent_to_a_plain_peer() -> Vec<Response> {
-    let shop = shop();
+fn responses_without_namespace_support() -> Vec<Response> {
+    let catalog = catalog();
     let options = LinkOptions {
         role: Role::Acceptor,
         peer_name: "cluster-02".into(),
@@ -59,7 +59,7 @@ fn sent_to_a_plain_peer() -> Vec<Response> {
     };
     let mut link = Link::new(options, 0);
     link.handle(Event::Frame(subscription(type_url::EXPORTED_SERVICE)), 0);
-    let frames = std::iter::from_fn(|| link.poll_transmit(0, &shop));
+    let frames = std::iter::from_fn(|| link.poll_transmit(0, &catalog));
     frames
         .filter_map(|frame| match frame.payload {
             Some(Payload::Response(response)) => Some(response),
@@ -71,7 +71,7 @@ fn sent_to_a_plain_peer() -> Vec<Response> {
 #[test]
 fn flattens_names_for_peer_without_namespaces() {
     let mut rows = Vec::new();
-    for response in sent_to_a_plain_peer() {
+    for response in responses_without_namespace_support() {
         if response.resource_url != type_url::EXPORTED_SERVICE {
             continue;
         }

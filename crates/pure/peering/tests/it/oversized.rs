@@ -5,55 +5,55 @@ use model::NodeService;
 use peering::Event;
 use wire::peerstream::replication_message::{Heartbeat, Oversized, Payload};
 
+use crate::catalog::{FakeCatalog, changed};
 use crate::scripted::frame;
-use crate::shop::{Shop, changed};
-use crate::world::World;
+use crate::simulation::Simulation;
 
-fn world() -> World {
-    let mut acceptor = Shop::new("west");
+fn world() -> Simulation {
+    let mut acceptor = FakeCatalog::new("west");
     acceptor.export("web", 1);
     acceptor.export("huge", 1);
-    World::new(Shop::new("east"), acceptor, 20)
+    Simulation::new(FakeCatalog::new("east"), acceptor, 20)
 }
 
 /// Requests a proof between heartbeats, as `peering doctor` does, and returns `true` if the peer
 /// responds.
-fn is_answered(world: &mut World, now: u64) -> bool {
-    world.dialer.link.handle(Event::AskForProof { number: now }, now);
-    world.run_until(now + 500);
-    world.dialer.link.status().last_heard_any >= Some(now)
+fn responds_to_proof_request(sim: &mut Simulation, now: u64) -> bool {
+    sim.dialer.link.handle(Event::RequestProof { number: now }, now);
+    sim.run_until(now + 500);
+    sim.dialer.link.status().last_frame >= Some(now)
 }
 
 #[test]
 fn reports_oversized_service_to_importer_until_it_fits() {
-    let mut world = world();
-    world.run_until(1_000);
-    let small = world.acceptor.shop.instances["huge"].clone();
-    world.acceptor_exports(|shop| {
+    let mut sim = world();
+    sim.run_until(1_000);
+    let small = sim.acceptor.catalog.instances["huge"].clone();
+    sim.change_acceptor_exports(|catalog| {
         let mut row = NodeService::new("huge".into(), "huge".into());
         row.tags = vec!["x".repeat(9 << 20).into()];
-        let row = shop.row("node", row, &[]);
-        shop.instances.insert("huge".into(), vec![row]);
+        let row = catalog.row("node", row, &[]);
+        catalog.instances.insert("huge".into(), vec![row]);
         changed(false, &["huge"])
     });
-    world.run_until(2_000);
-    assert!(world.dialer.link.status().too_large_at_peer["huge"] > 9 << 20);
-    assert!(is_answered(&mut world, 2_000));
-    world.acceptor_exports(|shop| {
-        shop.instances.insert("huge".into(), small);
+    sim.run_until(2_000);
+    assert!(sim.dialer.link.status().too_large_at_peer["huge"] > 9 << 20);
+    assert!(responds_to_proof_request(&mut sim, 2_000));
+    sim.change_acceptor_exports(|catalog| {
+        catalog.instances.insert("huge".into(), small);
         changed(false, &["huge"])
     });
-    world.run_until(4_000);
-    let status = world.dialer.link.status();
-    assert!(status.too_large_at_peer.is_empty() && !status.withheld, "{status:?}");
+    sim.run_until(4_000);
+    let status = sim.dialer.link.status();
+    assert!(status.too_large_at_peer.is_empty() && !status.proof_withheld, "{status:?}");
 }
 
 #[test]
 fn exporter_responds_to_proof_request_after_nack() {
-    let mut world = world();
-    world.dialer.refuses = Some(("huge".into(), "no space".to_owned()));
-    world.run_until(2_000);
-    assert!(is_answered(&mut world, 2_000));
+    let mut sim = world();
+    sim.dialer.rejects = Some(("huge".into(), "no space".to_owned()));
+    sim.run_until(2_000);
+    assert!(responds_to_proof_request(&mut sim, 2_000));
 }
 
 #[test]

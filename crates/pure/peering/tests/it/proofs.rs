@@ -4,72 +4,72 @@ use peering::{Effect, Event, Link, LinkOptions, Role};
 use wire::peerstream::replication_message::{Heartbeat, Payload, Proof};
 use wire::type_url;
 
+use crate::catalog::{FakeCatalog, changed};
 use crate::scripted::{ack, frame, response, subscription};
-use crate::shop::{Shop, changed};
-use crate::world::World;
+use crate::simulation::Simulation;
 
-fn world() -> World {
-    let mut acceptor = Shop::new("west");
+fn world() -> Simulation {
+    let mut acceptor = FakeCatalog::new("west");
     acceptor.export("web", 1);
     acceptor.export("api", 1);
     acceptor.mesh("web");
     acceptor.gateway("west-node", ("203.0.113.7", 8443));
-    World::new(Shop::new("east"), acceptor, 20)
+    Simulation::new(FakeCatalog::new("east"), acceptor, 20)
 }
 
 #[test]
 fn proof_follows_initial_sync_and_each_heartbeat() {
-    let mut world = world();
-    world.run_until(1_000);
-    let verified = world.dialer.link.status().verified.expect("a proof");
+    let mut sim = world();
+    sim.run_until(1_000);
+    let verified = sim.dialer.link.status().verified.expect("a proof");
     assert!(verified.at < 500, "expected a proof before the first heartbeat: {verified:?}");
-    for side in [&world.dialer, &world.acceptor] {
+    for side in [&sim.dialer, &sim.acceptor] {
         let status = side.link.status();
         assert!(status.sent_all && status.received_all, "{status:?}");
     }
-    world.run_until(16_000);
-    let later = world.dialer.link.status().verified.expect("a proof");
+    sim.run_until(16_000);
+    let later = sim.dialer.link.status().verified.expect("a proof");
     assert!(later.at > 15_000, "{later:?}");
 }
 
 #[test]
 fn proof_carries_index_of_last_change() {
-    let mut world = world();
-    world.run_until(1_000);
-    world.acceptor_exports(|shop| {
-        let mut change = shop.set_status("web", 1, "critical");
+    let mut sim = world();
+    sim.run_until(1_000);
+    sim.change_acceptor_exports(|catalog| {
+        let mut change = catalog.set_status("web", 1, "critical");
         change.index = 77;
         change
     });
-    assert!(!world.acceptor.link.status().sent_all);
-    world.run_until(1_200);
-    let verified = world.dialer.link.status().verified.expect("a proof");
+    assert!(!sim.acceptor.link.status().sent_all);
+    sim.run_until(1_200);
+    let verified = sim.dialer.link.status().verified.expect("a proof");
     assert_eq!(verified.index, 77);
     assert!(verified.at >= 1_000);
     // A change that does not affect this peer is covered by the next heartbeat's proof.
-    world.acceptor_exports(|_| {
+    sim.change_acceptor_exports(|_| {
         let mut change = changed(false, &[]);
         change.index = 80;
         change
     });
-    world.run_until(16_000);
-    assert_eq!(world.dialer.link.status().verified.map(|verified| verified.index), Some(80));
+    sim.run_until(16_000);
+    assert_eq!(sim.dialer.link.status().verified.map(|verified| verified.index), Some(80));
 }
 
 #[test]
 fn proof_covers_unexports_and_withdrawn_proxies() {
-    let mut world = world();
-    world.run_until(1_000);
-    world.acceptor_exports(|shop| {
-        shop.meshed.clear();
+    let mut sim = world();
+    sim.run_until(1_000);
+    sim.change_acceptor_exports(|catalog| {
+        catalog.meshed.clear();
         changed(true, &["web"])
     });
-    world.run_until(2_000);
-    world.acceptor_exports(|shop| shop.unexport("api"));
-    world.run_until(3_000);
-    let verified = world.dialer.link.status().verified.expect("a proof");
+    sim.run_until(2_000);
+    sim.change_acceptor_exports(|catalog| catalog.unexport("api"));
+    sim.run_until(3_000);
+    let verified = sim.dialer.link.status().verified.expect("a proof");
     assert!(verified.at > 2_000, "{verified:?}");
-    assert_eq!(world.dialer.end, None);
+    assert_eq!(sim.dialer.end, None);
 }
 
 /// Returns a dialer link that has imported an empty service list.
@@ -117,8 +117,8 @@ fn heartbeat_without_proof_verifies_nothing() {
 
 #[test]
 fn sends_no_proofs_to_peer_without_support() {
-    let mut shop = Shop::new("west");
-    shop.export("web", 1);
+    let mut catalog = FakeCatalog::new("west");
+    catalog.export("web", 1);
     let options = LinkOptions {
         role: Role::Acceptor,
         peer_name: "cluster-02".into(),
@@ -128,33 +128,33 @@ fn sends_no_proofs_to_peer_without_support() {
     for url in [type_url::EXPORTED_SERVICE, type_url::EXPORTED_SERVICE_LIST] {
         link.handle(Event::Frame(subscription(url)), 0);
     }
-    let mut beats = 0;
+    let mut heartbeats = 0;
     for now in [0, 15_000, 30_000] {
-        while let Some(sent) = link.poll_transmit(now, &shop) {
+        while let Some(sent) = link.poll_transmit(now, &catalog) {
             match sent.payload {
                 Some(Payload::Response(response)) => {
-                    let answer = ack(&response.resource_url, &response.nonce);
-                    link.handle(Event::Frame(answer), now);
+                    let reply = ack(&response.resource_url, &response.nonce);
+                    link.handle(Event::Frame(reply), now);
                 }
                 Some(Payload::Heartbeat(heartbeat)) => {
-                    beats += 1;
+                    heartbeats += 1;
                     assert_eq!(heartbeat.proof, None);
                 }
                 _ => {}
             }
         }
     }
-    assert_eq!(beats, 2, "only the regular heartbeats");
+    assert_eq!(heartbeats, 2, "only the regular heartbeats");
     assert!(link.status().sent_all);
 }
 
 #[test]
 fn proof_request_is_served_immediately() {
-    let mut world = world();
-    world.run_until(1_000);
-    world.dialer.link.handle(Event::AskForProof { number: 3 }, world.now);
-    world.run_until(1_100);
-    let verified = world.dialer.link.status().verified.expect("a proof");
+    let mut sim = world();
+    sim.run_until(1_000);
+    sim.dialer.link.handle(Event::RequestProof { number: 3 }, sim.now);
+    sim.run_until(1_100);
+    let verified = sim.dialer.link.status().verified.expect("a proof");
     assert!(verified.at > 1_000, "expected an immediate proof: {verified:?}");
-    assert_eq!(verified.answers, 3);
+    assert_eq!(verified.request_number, 3);
 }

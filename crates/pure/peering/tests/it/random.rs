@@ -9,22 +9,22 @@ use wire::peerstream::{ExportedServiceList, ReplicationMessage};
 use wire::status::Status;
 use wire::{Any, type_url};
 
+use crate::catalog::FakeCatalog;
 use crate::rules::{acceptor, dialer};
 use crate::scripted::{ack, heartbeat, nack, response, subscription, terminated, upsert};
-use crate::shop::Shop;
 
 /// One operation on a link.
 #[derive(Clone, Debug)]
 enum Step {
     Frame(ReplicationMessage),
     Exports(ExportsChanged),
-    Imported { which: usize, ok: bool },
+    Imported { index: usize, ok: bool },
     LocalDelete,
     PeerEof,
     Timer,
-    Pass(u64),
+    AdvanceTime(u64),
     Send(usize),
-    Act(usize),
+    PollEffects(usize),
 }
 
 fn url() -> impl Strategy<Value = String> {
@@ -47,8 +47,8 @@ fn nonce() -> impl Strategy<Value = String> {
 
 fn frame() -> impl Strategy<Value = ReplicationMessage> {
     let request = (url(), nonce(), any::<bool>(), "\\PC{0,4}").prop_map(
-        |(resource_url, response_nonce, refused, peer_id)| {
-            let error = refused.then(Status::default);
+        |(resource_url, response_nonce, is_nack, peer_id)| {
+            let error = is_nack.then(Status::default);
             Payload::Request(Request {
                 peer_id,
                 response_nonce,
@@ -71,7 +71,7 @@ fn frame() -> impl Strategy<Value = ReplicationMessage> {
         3 => url().prop_map(|url| subscription(&url)),
         3 => (url(), nonce()).prop_map(|(url, nonce)| ack(&url, &nonce)),
         3 => (nonce(), "[a-d]").prop_map(|(nonce, id)| {
-            response_of_service(&nonce, &id)
+            service_response(&nonce, &id)
         }),
         1 => Just(heartbeat()),
         1 => Just(terminated()),
@@ -80,7 +80,7 @@ fn frame() -> impl Strategy<Value = ReplicationMessage> {
     ]
 }
 
-fn response_of_service(nonce: &str, id: &str) -> ReplicationMessage {
+fn service_response(nonce: &str, id: &str) -> ReplicationMessage {
     response(type_url::EXPORTED_SERVICE, nonce, id)
 }
 
@@ -92,11 +92,11 @@ fn step() -> impl Strategy<Value = Step> {
             Step::Exports(ExportsChanged {
                 index: 0,
                 list,
-                relisted: names.clone(),
+                list_names: names.clone(),
                 names,
                 gateways,
                 bundle: other,
-                regrouped: Default::default(),
+                membership_changed: Default::default(),
                 addresses: other,
             })
         },
@@ -104,45 +104,45 @@ fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
         10 => frame().prop_map(Step::Frame),
         3 => exports,
-        4 => (0usize..100, any::<bool>()).prop_map(|(which, ok)| Step::Imported { which, ok }),
+        4 => (0usize..100, any::<bool>()).prop_map(|(index, ok)| Step::Imported { index, ok }),
         1 => Just(Step::LocalDelete),
         1 => Just(Step::PeerEof),
         2 => Just(Step::Timer),
-        3 => (0u64..40_000).prop_map(Step::Pass),
+        3 => (0u64..40_000).prop_map(Step::AdvanceTime),
         5 => (0usize..50).prop_map(Step::Send),
-        5 => (0usize..50).prop_map(Step::Act),
+        5 => (0usize..50).prop_map(Step::PollEffects),
     ]
 }
 
 /// A link under a random walk, with its clock and export source.
 struct Walk {
     link: Link,
-    shop: Shop,
+    catalog: FakeCatalog,
     now: u64,
     tickets: Vec<Ticket>,
-    over: bool,
+    ended: bool,
 }
 
 impl Walk {
-    fn take(&mut self, step: Step) {
+    fn apply(&mut self, step: Step) {
         match step {
             Step::Frame(frame) => self.link.handle(Event::Frame(frame), self.now),
             Step::Exports(change) => {
                 // The catalog changes with the event, sometimes in ways that the event does not
                 // report.
                 for name in &change.names {
-                    if !self.shop.exported.remove(name) {
-                        self.shop.export(name, 1);
-                        self.shop.mesh(name);
+                    if !self.catalog.exported.remove(name) {
+                        self.catalog.export(name, 1);
+                        self.catalog.mesh(name);
                     }
                 }
                 if change.gateways {
-                    self.shop.gateway("node", ("203.0.113.7", 1));
+                    self.catalog.gateway("node", ("203.0.113.7", 1));
                 }
                 self.link.handle(Event::ExportsChanged(change), self.now);
             }
-            Step::Imported { which, ok } => {
-                if let Some(ticket) = self.tickets.get(which) {
+            Step::Imported { index, ok } => {
+                if let Some(ticket) = self.tickets.get(index) {
                     let result = if ok { Ok(()) } else { Err("refused".to_owned()) };
                     self.link.handle(Event::Imported { ticket: *ticket, result }, self.now);
                 }
@@ -150,20 +150,20 @@ impl Walk {
             Step::LocalDelete => self.link.handle(Event::LocalDelete, self.now),
             Step::PeerEof => self.link.handle(Event::PeerEof, self.now),
             Step::Timer => self.link.handle(Event::Timer, self.now),
-            Step::Pass(time) => self.now += time,
+            Step::AdvanceTime(time) => self.now += time,
             Step::Send(count) => {
                 for _ in 0..count {
-                    if self.link.poll_transmit(self.now, &self.shop).is_none() {
+                    if self.link.poll_transmit(self.now, &self.catalog).is_none() {
                         break;
                     }
-                    assert!(!self.over, "a frame after the end");
+                    assert!(!self.ended, "a frame after the end");
                 }
             }
-            Step::Act(count) => {
+            Step::PollEffects(count) => {
                 for _ in 0..count {
                     match self.link.poll_effect() {
                         Some(Effect::Import(ticket, _)) => self.tickets.push(ticket),
-                        Some(Effect::Fail { .. } | Effect::Ended) => self.over = true,
+                        Some(Effect::Fail { .. } | Effect::Ended) => self.ended = true,
                         Some(Effect::Terminated | Effect::HalfClose) => {}
                         None => break,
                     }
@@ -171,7 +171,7 @@ impl Walk {
             }
         }
         assert!(self.link.status().unacknowledged <= 32);
-        assert!(!self.over || self.link.next_timeout().is_none());
+        assert!(!self.ended || self.link.next_timeout().is_none());
     }
 }
 
@@ -185,10 +185,10 @@ proptest! {
     ) {
         let link = if is_dialer { dialer(0) } else { acceptor(0) };
         let mut walk =
-            Walk { link, shop: Shop::new("east"), now: 0, tickets: Vec::new(), over: false };
-        walk.shop.export("a", 1);
+            Walk { link, catalog: FakeCatalog::new("east"), now: 0, tickets: Vec::new(), ended: false };
+        walk.catalog.export("a", 1);
         for step in steps {
-            walk.take(step);
+            walk.apply(step);
         }
     }
 }
@@ -196,16 +196,16 @@ proptest! {
 /// Feeds frames to a link without polling it or honouring backpressure. Returns the peak backlog,
 /// in bytes.
 fn flood(link: &mut Link, mut frame: impl FnMut(u32) -> ReplicationMessage, count: u32) -> usize {
-    let mut most = 0;
+    let mut peak = 0;
     for number in 0..count {
         link.handle(Event::Frame(frame(number)), 0);
-        most = most.max(link.backlog_bytes());
+        peak = peak.max(link.backlog_bytes());
     }
-    most
+    peak
 }
 
 /// Drains the effects and returns `true` if the only one is a ResourceExhausted failure.
-fn ended_by_excess(link: &mut Link) -> bool {
+fn failed_with_resource_exhausted(link: &mut Link) -> bool {
     let effects: Vec<Effect> = std::iter::from_fn(|| link.poll_effect()).collect();
     matches!(effects.as_slice(), [Effect::Fail { code: peering::Code::ResourceExhausted, .. }])
 }
@@ -215,9 +215,9 @@ const LIMIT: usize = 256 * 1024 * 1024;
 #[test]
 fn a_flood_of_small_responses_ends_the_stream() {
     let mut link = acceptor(0);
-    let frame = |number| response_of_service(&format!("{number:08x}"), "web");
+    let frame = |number| service_response(&format!("{number:08x}"), "web");
     assert!(flood(&mut link, frame, 200_000) <= LIMIT);
-    assert!(ended_by_excess(&mut link));
+    assert!(failed_with_resource_exhausted(&mut link));
     assert_eq!(link.backlog_bytes(), 0);
 }
 
@@ -227,7 +227,7 @@ fn a_flood_of_large_responses_ends_the_stream() {
     let names = ExportedServiceList { services: vec!["x".repeat(1024); 8 * 1024] };
     let list = upsert(type_url::EXPORTED_SERVICE_LIST, "00000001", "", &names);
     assert!(flood(&mut link, |_| list.clone(), 40) <= LIMIT);
-    assert!(ended_by_excess(&mut link));
+    assert!(failed_with_resource_exhausted(&mut link));
 }
 
 /// The queue of NACKs for rejected responses is bounded too.
@@ -236,7 +236,7 @@ fn a_flood_of_bad_responses_ends_the_stream() {
     let mut link = acceptor(0);
     let frame = |number| response("unknown", &format!("{number:08x}"), "web");
     assert!(flood(&mut link, frame, 200_000) <= LIMIT);
-    assert!(ended_by_excess(&mut link));
+    assert!(failed_with_resource_exhausted(&mut link));
 }
 
 #[test]

@@ -8,9 +8,9 @@ use wire::peerstream::replication_message::{Open, Payload, Request};
 use wire::peerstream::{ExportedServiceList, ReplicationMessage};
 use wire::type_url;
 
+use crate::catalog::FakeCatalog;
 use crate::scripted::{ack, frame, nack, response, subscription, upsert};
-use crate::shop::Shop;
-use crate::world::REMOTE_ID;
+use crate::simulation::REMOTE_ID;
 
 const SERVICE: &str = type_url::EXPORTED_SERVICE;
 const LIST: &str = type_url::EXPORTED_SERVICE_LIST;
@@ -34,7 +34,7 @@ pub(crate) fn dialer(now: u64) -> Link {
 }
 
 /// Returns the code and message of the next effect, which must be a failure.
-pub(crate) fn first_effect(link: &mut Link) -> Option<(i32, String)> {
+pub(crate) fn next_failure(link: &mut Link) -> Option<(i32, String)> {
     match link.poll_effect() {
         Some(Effect::Fail { code, message }) => Some((code.number(), message)),
         other => panic!("not a failure: {other:?}"),
@@ -42,8 +42,8 @@ pub(crate) fn first_effect(link: &mut Link) -> Option<(i32, String)> {
 }
 
 fn drain(link: &mut Link) -> Vec<ReplicationMessage> {
-    let shop = Shop::new("east");
-    std::iter::from_fn(|| link.poll_transmit(0, &shop)).collect()
+    let catalog = FakeCatalog::new("east");
+    std::iter::from_fn(|| link.poll_transmit(0, &catalog)).collect()
 }
 
 fn requests(frames: Vec<ReplicationMessage>) -> Vec<Request> {
@@ -116,7 +116,7 @@ fn invalid_subscriptions_end_the_stream() {
     for (frame, text) in cases {
         let mut link = dialer(0);
         link.handle(Event::Frame(frame), 1);
-        assert_eq!(first_effect(&mut link), Some((3, text)));
+        assert_eq!(next_failure(&mut link), Some((3, text)));
     }
     // An acceptor ignores the peer ID.
     let mut link = acceptor(0);
@@ -133,8 +133,8 @@ fn requests_after_subscription_are_acks_for_any_nonce() {
     link.handle(Event::Frame(subscription(SERVICE)), 3);
     assert_eq!(link.status().last_ack, Some(3));
     link.handle(Event::Frame(nack(SERVICE, "", "disk full")), 4);
-    let complaint = link.status().last_nack.clone().expect("a recorded NACK");
-    assert_eq!((complaint.at, complaint.message.as_str()), (4, "disk full"));
+    let record = link.status().last_nack.clone().expect("a recorded NACK");
+    assert_eq!((record.at, record.message.as_str()), (4, "disk full"));
     assert_eq!(link.poll_effect(), None, "the stream stays open");
 }
 
@@ -144,14 +144,14 @@ fn late_opens_and_empty_frames_are_ignored() {
     link.handle(Event::Frame(frame(Payload::Open(Open::default()))), 1);
     link.handle(Event::Frame(ReplicationMessage { payload: None }), 2);
     assert_eq!(link.poll_effect(), None);
-    assert_eq!(link.status().last_heard_any, Some(2));
+    assert_eq!(link.status().last_frame, Some(2));
 }
 
 /// No resource is sent before its type is subscribed to, and the list is sent with the services.
 #[test]
 fn resources_wait_for_their_subscription() {
-    let mut shop = Shop::new("west");
-    shop.export("web", 1);
+    let mut catalog = FakeCatalog::new("west");
+    catalog.export("web", 1);
     let ids = |url: &str| {
         let mut link = acceptor(0);
         drain(&mut link);
@@ -161,16 +161,16 @@ fn resources_wait_for_their_subscription() {
             names: ["web".into()].into(),
             gateways: true,
             bundle: true,
-            relisted: ["web".into()].into(),
-            regrouped: Default::default(),
+            list_names: ["web".into()].into(),
+            membership_changed: Default::default(),
             addresses: true,
         };
         link.handle(Event::ExportsChanged(everything.clone()), 0);
-        assert_eq!(link.poll_transmit(0, &shop), None);
+        assert_eq!(link.poll_transmit(0, &catalog), None);
         link.handle(Event::Frame(subscription(url)), 0);
         link.handle(Event::ExportsChanged(everything), 0);
         let mut ids = Vec::new();
-        while let Some(frame) = link.poll_transmit(0, &shop) {
+        while let Some(frame) = link.poll_transmit(0, &catalog) {
             if let Some(Payload::Response(response)) = frame.payload {
                 ids.push(response.resource_id);
             }
@@ -184,16 +184,16 @@ fn resources_wait_for_their_subscription() {
 }
 
 /// Delivers an invalid response and returns its NACK.
-fn refusal(link: &mut Link, frame: ReplicationMessage) -> Request {
+fn expect_nack(link: &mut Link, frame: ReplicationMessage) -> Request {
     drain(link);
     link.handle(Event::Frame(frame), 7);
     assert_eq!(link.poll_effect(), None);
-    let mut answers = requests(drain(link));
-    assert_eq!(answers.len(), 1);
-    answers.remove(0)
+    let mut replies = requests(drain(link));
+    assert_eq!(replies.len(), 1);
+    replies.remove(0)
 }
 
-fn edited(
+fn edited_response(
     edit: impl FnOnce(&mut wire::peerstream::replication_message::Response),
 ) -> ReplicationMessage {
     let Some(Payload::Response(mut inner)) = response(SERVICE, "0000000a", "web").payload else {
@@ -209,28 +209,32 @@ fn nacks_invalid_responses() {
     let upsert_error = format!("upsert error, ResourceURL: \"{SERVICE}\", ResourceID: \"web\": ");
     let cases = [
         (
-            edited(|response| response.resource_url = "x".into()),
+            edited_response(|response| response.resource_url = "x".into()),
             3,
             "received response for unknown resource type \"x\"".to_owned(),
         ),
         (
-            edited(|response| response.nonce.clear()),
+            edited_response(|response| response.nonce.clear()),
             3,
             format!("received response without a nonce for: {SERVICE}:web"),
         ),
         (
-            edited(|response| response.resource = None),
+            edited_response(|response| response.resource = None),
             3,
             "received upsert response with no content".to_owned(),
         ),
         (
-            edited(|response| response.operation = 0),
+            edited_response(|response| response.operation = 0),
             3,
             "unsupported operation: \"OPERATION_UNSPECIFIED\"".to_owned(),
         ),
-        (edited(|response| response.operation = 2), 3, "unsupported operation: \"2\"".to_owned()),
         (
-            edited(|response| {
+            edited_response(|response| response.operation = 2),
+            3,
+            "unsupported operation: \"2\"".to_owned(),
+        ),
+        (
+            edited_response(|response| {
                 response.resource.as_mut().expect("content").type_url = LIST.into();
             }),
             13,
@@ -242,24 +246,26 @@ fn nacks_invalid_responses() {
     for (frame, code, text) in cases {
         let mut link = acceptor(0);
         let Some(Payload::Response(sent)) = frame.payload.clone() else { panic!("a response") };
-        let answer = refusal(&mut link, frame);
-        assert_eq!(answer.response_nonce, sent.nonce);
-        assert_eq!(answer.resource_url, sent.resource_url);
-        assert!(answer.peer_id.is_empty());
-        let error = answer.error.expect("an error");
+        let reply = expect_nack(&mut link, frame);
+        assert_eq!(reply.response_nonce, sent.nonce);
+        assert_eq!(reply.resource_url, sent.resource_url);
+        assert!(reply.peer_id.is_empty());
+        let error = reply.error.expect("an error");
         assert_eq!((error.code, error.message.as_str()), (code, text.as_str()));
-        let complaint = link.status().last_refusal.clone().expect("noted");
-        assert_eq!((complaint.at, complaint.message), (7, text));
+        let record = link.status().last_rejection.clone().expect("noted");
+        assert_eq!((record.at, record.message), (7, text));
     }
 }
 
 #[test]
 fn nacks_undecodable_payload() {
-    let answer = refusal(
+    let reply = expect_nack(
         &mut acceptor(0),
-        edited(|response| response.resource.as_mut().expect("content").value = vec![0xff; 9]),
+        edited_response(|response| {
+            response.resource.as_mut().expect("content").value = vec![0xff; 9]
+        }),
     );
-    let error = answer.error.expect("an error");
+    let error = reply.error.expect("an error");
     assert_eq!(error.code, 13);
     assert!(error.message.contains("cannot decode the payload"), "{}", error.message);
 }
@@ -268,9 +274,9 @@ fn nacks_undecodable_payload() {
 fn acceptor_rejects_server_addresses() {
     let addresses = PeeringServerAddresses { addresses: vec!["a:1".into()] };
     let sent = upsert(type_url::SERVER_ADDRESSES, "00000001", "server-addrs", &addresses);
-    let answer = refusal(&mut acceptor(0), sent.clone());
+    let reply = expect_nack(&mut acceptor(0), sent.clone());
     assert!(
-        answer
+        reply
             .error
             .expect("an error")
             .message
@@ -285,18 +291,18 @@ fn acceptor_rejects_server_addresses() {
 /// Long untrusted strings are truncated in NACKs.
 #[test]
 fn nacks_are_bounded_in_size() {
-    let answer = refusal(
+    let reply = expect_nack(
         &mut acceptor(0),
-        edited(|response| {
+        edited_response(|response| {
             response.resource_url = "x".repeat(1_000_000);
             response.resource_id = "y".repeat(1_000_000);
         }),
     );
-    assert!(answer.resource_url.len() + answer.error.expect("an error").message.len() < 2_000);
+    assert!(reply.resource_url.len() + reply.error.expect("an error").message.len() < 2_000);
 
     let mut link = acceptor(0);
-    link.handle(Event::Frame(edited(|response| response.nonce = "9".repeat(10_000))), 0);
-    assert_eq!(first_effect(&mut link), Some((3, "nonce longer than 256 bytes".into())));
+    link.handle(Event::Frame(edited_response(|response| response.nonce = "9".repeat(10_000))), 0);
+    assert_eq!(next_failure(&mut link), Some((3, "nonce longer than 256 bytes".into())));
 }
 
 /// Each response is acknowledged once its import is done, in the order received.
@@ -319,15 +325,15 @@ fn acks_preserve_response_order() {
     // Only the first result for a ticket counts.
     link.handle(Event::Imported { ticket: tickets[1], result: Err("late".into()) }, 2);
     assert!(requests(drain(&mut link)).is_empty());
-    assert!(link.status().imported.texts().is_empty());
+    assert!(link.status().imported.display_names().is_empty());
     link.handle(Event::Imported { ticket: tickets[0], result: Ok(()) }, 3);
     // Results for an acknowledged ticket are ignored.
     link.handle(Event::Imported { ticket: tickets[0], result: Err("late".into()) }, 3);
-    let answers = requests(drain(&mut link));
-    let nonces: Vec<&str> = answers.iter().map(|answer| &*answer.response_nonce).collect();
+    let replies = requests(drain(&mut link));
+    let nonces: Vec<&str> = replies.iter().map(|reply| &*reply.response_nonce).collect();
     assert_eq!(nonces, ["00000001", "00000002", "00000003"]);
-    let refused: Vec<bool> = answers.iter().map(|answer| answer.error.is_some()).collect();
-    assert_eq!(refused, [false, true, false]);
-    assert_eq!(link.status().imported.texts(), ["web".into()]);
+    let is_nack: Vec<bool> = replies.iter().map(|reply| reply.error.is_some()).collect();
+    assert_eq!(is_nack, [false, true, false]);
+    assert_eq!(link.status().imported.display_names(), ["web".into()]);
     assert_eq!(link.status().last_receive, Some(3));
 }

@@ -32,7 +32,7 @@ pub(crate) fn nack(url: &str, nonce: &str, message: &str) -> ReplicationMessage 
 
 /// Builds an upsert with an empty payload of the given type.
 pub(crate) fn response(url: &str, nonce: &str, id: &str) -> ReplicationMessage {
-    carrying(url, nonce, id, Vec::new())
+    raw_upsert(url, nonce, id, Vec::new())
 }
 
 /// Builds an upsert of `message`.
@@ -42,10 +42,10 @@ pub(crate) fn upsert(
     id: &str,
     message: &impl Message,
 ) -> ReplicationMessage {
-    carrying(url, nonce, id, message.encode_to_vec())
+    raw_upsert(url, nonce, id, message.encode_to_vec())
 }
 
-fn carrying(url: &str, nonce: &str, id: &str, value: Vec<u8>) -> ReplicationMessage {
+fn raw_upsert(url: &str, nonce: &str, id: &str, value: Vec<u8>) -> ReplicationMessage {
     frame(Payload::Response(Response {
         nonce: nonce.into(),
         resource_url: url.into(),

@@ -2,31 +2,31 @@
 
 use peering::ExportsChanged;
 
-use crate::shop::{Shop, changed};
-use crate::world::World;
+use crate::catalog::{FakeCatalog, changed};
+use crate::simulation::Simulation;
 
 /// The acceptor exports `web` (two instances, in the mesh, one gateway); the dialer exports `api`.
-fn world() -> World {
-    let mut dialer = Shop::new("east");
+fn world() -> Simulation {
+    let mut dialer = FakeCatalog::new("east");
     dialer.export("api", 1);
-    let mut acceptor = Shop::new("west");
+    let mut acceptor = FakeCatalog::new("west");
     acceptor.export("web", 1);
     acceptor.export("web", 2);
     acceptor.mesh("web");
     acceptor.gateway("west-node", ("203.0.113.7", 8443));
-    World::new(dialer, acceptor, 20)
+    Simulation::new(dialer, acceptor, 20)
 }
 
-fn synced() -> World {
-    let mut world = world();
-    world.run_until(1_000);
-    world
+fn synced() -> Simulation {
+    let mut sim = world();
+    sim.run_until(1_000);
+    sim
 }
 
 #[test]
 fn initial_sync_replicates_all_resources() {
-    let world = synced();
-    let dialer = &world.dialer;
+    let sim = synced();
+    let dialer = &sim.dialer;
     assert_eq!(
         dialer.services.keys().map(|name| &**name).collect::<Vec<_>>(),
         ["web", "web-sidecar-proxy"]
@@ -36,7 +36,7 @@ fn initial_sync_replicates_all_resources() {
     let bundle = dialer.bundle.as_ref().expect("bundle");
     assert_eq!((&*bundle.trust_domain, &*bundle.peer_name), ("west.consul", "cluster-01"));
 
-    let acceptor = &world.acceptor;
+    let acceptor = &sim.acceptor;
     assert_eq!(acceptor.services.keys().map(|name| &**name).collect::<Vec<_>>(), ["api"]);
     assert!(acceptor.bundle.is_some());
     assert_eq!(acceptor.addresses, None, "an acceptor never asks for addresses");
@@ -46,18 +46,18 @@ fn initial_sync_replicates_all_resources() {
         assert_eq!((status.unacknowledged, status.unsent), (0, 0));
         assert_eq!(status.last_nack, None);
         assert!(status.last_send.is_some() && status.last_receive.is_some());
-        assert!(status.last_ack.is_some() && status.last_heard_any.is_some());
+        assert!(status.last_ack.is_some() && status.last_frame.is_some());
     }
     for (importer, exporter) in [(dialer, acceptor), (acceptor, dialer)] {
         let exported: Vec<_> = exporter.link.status().exported.iter().cloned().collect();
-        assert_eq!(importer.link.status().imported.texts(), exported);
+        assert_eq!(importer.link.status().imported.display_names(), exported);
     }
 }
 
 #[test]
 fn proxy_points_at_mesh_gateway() {
-    let world = synced();
-    let row = &world.dialer.services["web-sidecar-proxy"][0];
+    let sim = synced();
+    let row = &sim.dialer.services["web-sidecar-proxy"][0];
     assert_eq!(&*row.service.kind, "connect-proxy");
     assert_eq!(&*row.service.tagged_addresses["wan"].address, "203.0.113.7");
     let meta = row.service.connect.peer_meta.as_ref().expect("peer meta");
@@ -67,210 +67,210 @@ fn proxy_points_at_mesh_gateway() {
 
 #[test]
 fn a_change_sends_the_service_and_nothing_else() {
-    let mut world = synced();
-    let before = world.acceptor.sent.len();
-    world.acceptor_exports(|shop| shop.set_status("web", 2, "critical"));
-    world.run_until(2_000);
-    assert_eq!(world.acceptor.sent_ids(before), ["web"]);
+    let mut sim = synced();
+    let before = sim.acceptor.sent.len();
+    sim.change_acceptor_exports(|catalog| catalog.set_status("web", 2, "critical"));
+    sim.run_until(2_000);
+    assert_eq!(sim.acceptor.sent_ids(before), ["web"]);
     assert_eq!(
-        world.dialer.statuses("web"),
+        sim.dialer.statuses("web"),
         [("web-1".into(), "passing".into()), ("web-2".into(), "critical".into())]
     );
 }
 
 #[test]
 fn a_change_without_effect_sends_nothing() {
-    let mut world = synced();
-    let before = world.acceptor.sent.len();
-    world.acceptor_exports(|_| ExportsChanged {
+    let mut sim = synced();
+    let before = sim.acceptor.sent.len();
+    sim.change_acceptor_exports(|_| ExportsChanged {
         index: 0,
         list: true,
         names: ["web".into(), "unknown".into()].into(),
         gateways: true,
         bundle: true,
-        relisted: ["web".into()].into(),
-        regrouped: Default::default(),
+        list_names: ["web".into()].into(),
+        membership_changed: Default::default(),
         addresses: true,
     });
-    world.run_until(2_000);
-    assert_eq!(world.acceptor.sent_ids(before), ["exported-service-list"; 0]);
+    sim.run_until(2_000);
+    assert_eq!(sim.acceptor.sent_ids(before), ["exported-service-list"; 0]);
 }
 
 /// peering/T-32
 #[test]
 fn removing_last_instance_sends_empty_service() {
-    let mut world = synced();
-    let before = world.acceptor.sent.len();
-    world.acceptor_exports(|shop| {
-        shop.deregister("web", 1);
-        shop.deregister("web", 2)
+    let mut sim = synced();
+    let before = sim.acceptor.sent.len();
+    sim.change_acceptor_exports(|catalog| {
+        catalog.deregister("web", 1);
+        catalog.deregister("web", 2)
     });
-    world.run_until(2_000);
-    assert_eq!(world.acceptor.sent_ids(before), ["web"]);
-    assert!(!world.dialer.services.contains_key("web"));
-    assert_eq!(world.dialer.list.as_deref(), Some(["web".into()].as_slice()));
+    sim.run_until(2_000);
+    assert_eq!(sim.acceptor.sent_ids(before), ["web"]);
+    assert!(!sim.dialer.services.contains_key("web"));
+    assert_eq!(sim.dialer.list.as_deref(), Some(["web".into()].as_slice()));
 }
 
 /// The list comes last.
 /// peering/I-11
 #[test]
 fn unexporting_empties_the_proxy_and_shortens_the_list() {
-    let mut world = synced();
-    let before = world.acceptor.sent.len();
-    world.acceptor_exports(|shop| shop.unexport("web"));
-    world.run_until(2_000);
-    assert_eq!(world.acceptor.sent_ids(before), ["web-sidecar-proxy", "exported-service-list"]);
-    assert!(world.dialer.services.is_empty());
-    assert_eq!(world.dialer.list.as_deref(), Some([].as_slice()));
-    assert!(world.acceptor.link.status().exported.is_empty());
+    let mut sim = synced();
+    let before = sim.acceptor.sent.len();
+    sim.change_acceptor_exports(|catalog| catalog.unexport("web"));
+    sim.run_until(2_000);
+    assert_eq!(sim.acceptor.sent_ids(before), ["web-sidecar-proxy", "exported-service-list"]);
+    assert!(sim.dialer.services.is_empty());
+    assert_eq!(sim.dialer.list.as_deref(), Some([].as_slice()));
+    assert!(sim.acceptor.link.status().exported.is_empty());
 }
 
 /// A service that changes while being unexported must not be sent after the list. peering/T-13
 #[test]
 fn service_is_never_sent_after_list_that_omits_it() {
-    let mut world = synced();
-    let before = world.acceptor.sent.len();
+    let mut sim = synced();
+    let before = sim.acceptor.sent.len();
     // The first change is in flight and the second awaits its ACK when the service is unexported.
-    world.acceptor_exports(|shop| shop.set_status("web", 1, "warning"));
-    world.run_until(1_001);
-    world.acceptor_exports(|shop| shop.set_status("web", 1, "critical"));
-    world.run_until(1_002);
-    world.acceptor_exports(|shop| shop.unexport("web"));
-    world.acceptor_exports(|shop| shop.set_status("web", 1, "passing"));
-    world.run_until(3_000);
-    let sent = world.acceptor.sent_ids(before);
+    sim.change_acceptor_exports(|catalog| catalog.set_status("web", 1, "warning"));
+    sim.run_until(1_001);
+    sim.change_acceptor_exports(|catalog| catalog.set_status("web", 1, "critical"));
+    sim.run_until(1_002);
+    sim.change_acceptor_exports(|catalog| catalog.unexport("web"));
+    sim.change_acceptor_exports(|catalog| catalog.set_status("web", 1, "passing"));
+    sim.run_until(3_000);
+    let sent = sim.acceptor.sent_ids(before);
     assert_eq!(sent, ["web", "web-sidecar-proxy", "exported-service-list"]);
-    assert!(world.dialer.services.is_empty());
+    assert!(sim.dialer.services.is_empty());
 }
 
 /// peering/I-10
 #[test]
 fn exporting_again_sends_everything_again() {
-    let mut world = synced();
-    world.acceptor_exports(|shop| shop.unexport("web"));
-    world.run_until(2_000);
-    let before = world.acceptor.sent.len();
-    world.acceptor_exports(|shop| {
-        shop.exported.insert("web".into());
+    let mut sim = synced();
+    sim.change_acceptor_exports(|catalog| catalog.unexport("web"));
+    sim.run_until(2_000);
+    let before = sim.acceptor.sent.len();
+    sim.change_acceptor_exports(|catalog| {
+        catalog.exported.insert("web".into());
         changed(true, &[])
     });
-    world.run_until(3_000);
-    let mut sent = world.acceptor.sent_ids(before);
+    sim.run_until(3_000);
+    let mut sent = sim.acceptor.sent_ids(before);
     sent.sort();
     assert_eq!(sent, ["exported-service-list", "web", "web-sidecar-proxy"]);
-    assert_eq!(world.dialer.statuses("web").len(), 2);
+    assert_eq!(sim.dialer.statuses("web").len(), 2);
 }
 
 #[test]
 fn new_service_is_sent_with_updated_list() {
-    let mut world = synced();
-    let before = world.acceptor.sent.len();
-    world.acceptor_exports(|shop| shop.export("db", 1));
-    world.run_until(2_000);
-    assert_eq!(world.acceptor.sent_ids(before), ["db", "exported-service-list"]);
-    assert_eq!(world.dialer.statuses("db").len(), 1);
+    let mut sim = synced();
+    let before = sim.acceptor.sent.len();
+    sim.change_acceptor_exports(|catalog| catalog.export("db", 1));
+    sim.run_until(2_000);
+    assert_eq!(sim.acceptor.sent_ids(before), ["db", "exported-service-list"]);
+    assert_eq!(sim.dialer.statuses("db").len(), 1);
 }
 
 #[test]
 fn proxies_wait_until_gateways_are_known() {
-    let mut acceptor = Shop::new("west");
+    let mut acceptor = FakeCatalog::new("west");
     acceptor.export("web", 1);
     acceptor.mesh("web");
     acceptor.gateways = None;
-    let mut world = World::new(Shop::new("east"), acceptor, 20);
-    world.run_until(1_000);
-    assert!(!world.acceptor.sent_ids(0).contains(&"web-sidecar-proxy".to_owned()));
+    let mut sim = Simulation::new(FakeCatalog::new("east"), acceptor, 20);
+    sim.run_until(1_000);
+    assert!(!sim.acceptor.sent_ids(0).contains(&"web-sidecar-proxy".to_owned()));
 
     // With gateways known to be empty, the proxy is sent without instances.
-    world.acceptor_exports(|shop| {
-        shop.gateways = Some(Vec::new());
+    sim.change_acceptor_exports(|catalog| {
+        catalog.gateways = Some(Vec::new());
         ExportsChanged { gateways: true, ..ExportsChanged::default() }
     });
-    let before = world.acceptor.sent.len();
-    world.run_until(2_000);
-    assert_eq!(world.acceptor.sent_ids(before), ["web-sidecar-proxy"]);
+    let before = sim.acceptor.sent.len();
+    sim.run_until(2_000);
+    assert_eq!(sim.acceptor.sent_ids(before), ["web-sidecar-proxy"]);
 
-    let before = world.acceptor.sent.len();
-    world.acceptor_exports(|shop| shop.gateway("west-node", ("203.0.113.7", 8443)));
-    world.run_until(3_000);
-    assert_eq!(world.acceptor.sent_ids(before), ["web-sidecar-proxy"]);
-    assert_eq!(world.dialer.statuses("web-sidecar-proxy").len(), 1);
+    let before = sim.acceptor.sent.len();
+    sim.change_acceptor_exports(|catalog| catalog.gateway("west-node", ("203.0.113.7", 8443)));
+    sim.run_until(3_000);
+    assert_eq!(sim.acceptor.sent_ids(before), ["web-sidecar-proxy"]);
+    assert_eq!(sim.dialer.statuses("web-sidecar-proxy").len(), 1);
 }
 
 #[test]
 fn a_new_protocol_resends_the_proxy_only() {
-    let mut world = synced();
-    let before = world.acceptor.sent.len();
-    world.acceptor_exports(|shop| {
-        shop.protocols.insert("web".into(), "http".into());
+    let mut sim = synced();
+    let before = sim.acceptor.sent.len();
+    sim.change_acceptor_exports(|catalog| {
+        catalog.protocols.insert("web".into(), "http".into());
         changed(false, &["web"])
     });
-    world.run_until(2_000);
-    assert_eq!(world.acceptor.sent_ids(before), ["web-sidecar-proxy"]);
-    let row = &world.dialer.services["web-sidecar-proxy"][0];
+    sim.run_until(2_000);
+    assert_eq!(sim.acceptor.sent_ids(before), ["web-sidecar-proxy"]);
+    let row = &sim.dialer.services["web-sidecar-proxy"][0];
     assert_eq!(&*row.service.connect.peer_meta.as_ref().expect("meta").protocol, "http");
 }
 
 #[test]
 fn a_service_that_leaves_the_mesh_loses_its_proxy() {
-    let mut world = synced();
-    let before = world.acceptor.sent.len();
-    world.acceptor_exports(|shop| {
-        shop.meshed.clear();
+    let mut sim = synced();
+    let before = sim.acceptor.sent.len();
+    sim.change_acceptor_exports(|catalog| {
+        catalog.meshed.clear();
         changed(false, &["web"])
     });
-    world.run_until(2_000);
-    assert_eq!(world.acceptor.sent_ids(before), ["web-sidecar-proxy"]);
-    assert!(!world.dialer.services.contains_key("web-sidecar-proxy"));
-    assert!(world.dialer.services.contains_key("web"));
+    sim.run_until(2_000);
+    assert_eq!(sim.acceptor.sent_ids(before), ["web-sidecar-proxy"]);
+    assert!(!sim.dialer.services.contains_key("web-sidecar-proxy"));
+    assert!(sim.dialer.services.contains_key("web"));
 }
 
 /// peering/I-8
 #[test]
 fn replicates_new_roots_and_server_addresses() {
-    let mut world = synced();
-    let before = world.acceptor.sent.len();
-    world.acceptor_exports(|shop| {
-        shop.roots.push("second root\n".into());
-        shop.addresses = vec!["moved.example:8503".into()];
+    let mut sim = synced();
+    let before = sim.acceptor.sent.len();
+    sim.change_acceptor_exports(|catalog| {
+        catalog.roots.push("second root\n".into());
+        catalog.addresses = vec!["moved.example:8503".into()];
         ExportsChanged { bundle: true, addresses: true, ..ExportsChanged::default() }
     });
-    world.run_until(2_000);
-    assert_eq!(world.acceptor.sent_ids(before), ["roots", "server-addrs"]);
-    assert_eq!(world.dialer.bundle.as_ref().expect("bundle").root_pems.len(), 2);
+    sim.run_until(2_000);
+    assert_eq!(sim.acceptor.sent_ids(before), ["roots", "server-addrs"]);
+    assert_eq!(sim.dialer.bundle.as_ref().expect("bundle").root_pems.len(), 2);
 
     // Empty roots or addresses are never sent, because the peer could then no longer connect.
-    let before = world.acceptor.sent.len();
-    world.acceptor_exports(|shop| {
-        shop.roots.clear();
-        shop.addresses.clear();
+    let before = sim.acceptor.sent.len();
+    sim.change_acceptor_exports(|catalog| {
+        catalog.roots.clear();
+        catalog.addresses.clear();
         ExportsChanged { bundle: true, addresses: true, ..ExportsChanged::default() }
     });
-    world.run_until(3_000);
-    assert!(world.acceptor.sent_ids(before).is_empty());
+    sim.run_until(3_000);
+    assert!(sim.acceptor.sent_ids(before).is_empty());
 }
 
 /// peering/T-35
 #[test]
 fn rejected_import_is_reported_and_resent_on_change() {
-    let mut world = world();
-    world.dialer.refuses = Some(("web".into(), "no space left".into()));
-    world.run_until(1_000);
+    let mut sim = world();
+    sim.dialer.rejects = Some(("web".into(), "no space left".into()));
+    sim.run_until(1_000);
     let text = "upsert error, ResourceURL: \"type.googleapis.com/hashicorp.consul.internal.\
                 peerstream.ExportedService\", ResourceID: \"web\": no space left";
-    let nack = world.acceptor.link.status().last_nack.clone().expect("a NACK");
+    let nack = sim.acceptor.link.status().last_nack.clone().expect("a NACK");
     assert_eq!(nack.message, text);
-    let refusal = world.dialer.link.status().last_refusal.clone().expect("a rejection");
-    assert_eq!(refusal.message, text);
+    let rejection = sim.dialer.link.status().last_rejection.clone().expect("a rejection");
+    assert_eq!(rejection.message, text);
     // The stream stays open.
-    assert!(world.dialer.services.contains_key("web-sidecar-proxy"));
+    assert!(sim.dialer.services.contains_key("web-sidecar-proxy"));
 
-    let before = world.acceptor.sent.len();
-    world.run_until(10_000);
-    assert!(world.acceptor.sent_ids(before).is_empty(), "nothing is retried automatically");
-    world.dialer.refuses = None;
-    world.acceptor_exports(|_| changed(false, &["web"]));
-    world.run_until(11_000);
-    assert_eq!(world.acceptor.sent_ids(before), ["web"]);
-    assert_eq!(world.dialer.statuses("web").len(), 2);
+    let before = sim.acceptor.sent.len();
+    sim.run_until(10_000);
+    assert!(sim.acceptor.sent_ids(before).is_empty(), "nothing is retried automatically");
+    sim.dialer.rejects = None;
+    sim.change_acceptor_exports(|_| changed(false, &["web"]));
+    sim.run_until(11_000);
+    assert_eq!(sim.acceptor.sent_ids(before), ["web"]);
+    assert_eq!(sim.dialer.statuses("web").len(), 2);
 }

@@ -5,78 +5,78 @@ use model::Str;
 use model::peering::RemoteInfo;
 use model::{PeeringState, Secret};
 use peering::{Link, LinkOptions, Role};
-use state::{Command, Refusal, Reply};
+use state::{ApplyError, Command, Reply};
 use wire::peerstream::ReplicationMessage;
 use wire::peerstream::replication_message::{Open, Payload, Terminated};
 
 use crate::process::{Accepting, Waiter};
 use crate::pump::Pump;
-use crate::wire_model::Parcel;
-use crate::world::World;
+use crate::simulation::Simulation;
+use crate::wire_model::Packet;
 
 /// Delay before a rejection is sent, in milliseconds.
 const TARPIT_MS: u64 = 250;
 
-impl World {
+impl Simulation {
     /// Advances incoming calls that have not become streams yet. Returns `true` if there was
     /// progress.
     pub(crate) fn accept(&mut self, side: usize) -> bool {
-        let mut moved = false;
+        let mut progressed = false;
         for number in self.wires.keys().copied().collect::<Vec<_>>() {
             let Some(wire) = self.wires.get_mut(&number) else { continue };
             if wire.dialer == side || !wire.to[side].due(self.now) || wire.closed[side] {
                 continue;
             }
             let now = self.now;
-            let gone = wire.to[side]
+            let cancelled = wire.to[side]
                 .queue
                 .iter()
-                .any(|(due, parcel)| *due <= now && matches!(parcel, Parcel::Error(_)));
+                .any(|(due, packet)| *due <= now && matches!(packet, Packet::Error(_)));
             let Some(process) = &mut self.sides[side].process else { continue };
             if process.pumps.contains_key(&number) {
                 continue;
             }
-            let known = process.accepting.contains_key(&number);
-            if gone {
+            let is_accepting = process.accepting.contains_key(&number);
+            if cancelled {
                 // The call is cancelled, but commands that it has already proposed still commit.
                 process.accepting.remove(&number);
                 self.close(number, side);
-                moved = true;
-            } else if !known {
-                moved = true;
+                progressed = true;
+            } else if !is_accepting {
+                progressed = true;
                 match wire.to[side].pop(now) {
-                    Some(Parcel::Frame(ReplicationMessage {
+                    Some(Packet::Frame(ReplicationMessage {
                         payload: Some(Payload::Open(open)),
                     })) => {
-                        self.opened(side, number, &open);
+                        self.on_open(side, number, &open);
                     }
                     other => panic!("a call begins with {other:?}"),
                 }
             }
         }
-        moved
+        progressed
     }
 
-    fn opened(&mut self, side: usize, wire: u32, open: &Open) {
+    fn on_open(&mut self, side: usize, wire: u32, open: &Open) {
         let store = self.sides[side].store.clone();
         let Some(row) = store.peering_with_id(&open.peer_id) else {
-            return self.refuse(side, wire, 3);
+            return self.reject(side, wire, 3);
         };
         if !row.peering.state.is_live() {
-            return self.say_goodbye(side, wire, &row.peering.id.clone());
+            return self.reject_deleted(side, wire, &row.peering.id.clone());
         }
         let Some(secrets) = store.peering_secrets(&row.peering.id) else {
-            return self.refuse(side, wire, 13);
+            return self.reject(side, wire, 13);
         };
         let presented = Secret::new(open.stream_secret_id.clone());
-        let is = |stored: &Option<Secret<String>>| {
+        let matches_presented = |stored: &Option<Secret<String>>| {
             stored.as_ref().is_some_and(|stored| stored.matches(&presented))
         };
-        if is(&secrets.active) {
+        if matches_presented(&secrets.active) {
             return self.begin_accepted(side, wire, row.peering.id.clone());
         }
-        if !is(&secrets.pending) {
-            return self.refuse(side, wire, 7);
+        if !matches_presented(&secrets.pending) {
+            return self.reject(side, wire, 7);
         }
         let id = row.peering.id.clone();
         let command = Command::PeeringPromote {
@@ -98,59 +98,62 @@ impl World {
         }
     }
 
-    fn refuse(&mut self, side: usize, wire: u32, code: i32) {
+    fn reject(&mut self, side: usize, wire: u32, code: i32) {
         let until = self.now + TARPIT_MS;
         if let Some(process) = self.process(side) {
-            process.accepting.insert(wire, Accepting::Tarpit { until, code, farewell: None });
+            process
+                .accepting
+                .insert(wire, Accepting::Tarpit { until, code, send_terminated: None });
         }
     }
 
-    fn say_goodbye(&mut self, side: usize, wire: u32, id: &str) {
+    fn reject_deleted(&mut self, side: usize, wire: u32, id: &str) {
         let row = self.sides[side].store.peering_with_id(id);
         let deleting = row.is_some_and(|row| row.peering.state == PeeringState::Deleting);
         let until = self.now + TARPIT_MS;
         if let Some(process) = self.process(side) {
-            let tarpit = Accepting::Tarpit { until, code: 10, farewell: Some(deleting) };
+            let tarpit = Accepting::Tarpit { until, code: 10, send_terminated: Some(deleting) };
             process.accepting.insert(wire, tarpit);
         }
     }
 
     /// Sends a rejection whose delay has elapsed. Returns `true` if there was one.
-    pub(crate) fn leave_tarpits(&mut self, side: usize) -> bool {
+    pub(crate) fn flush_tarpit(&mut self, side: usize) -> bool {
         let now = self.now;
         let Some(process) = self.process(side) else { return false };
         let due = |accepting: &Accepting| matches!(accepting, Accepting::Tarpit { until, .. } if *until <= now);
         let found = process.accepting.iter().find(|(_, accepting)| due(accepting));
         let Some(number) = found.map(|(number, _)| *number) else { return false };
-        let Some(Accepting::Tarpit { code, farewell, .. }) = process.accepting.remove(&number)
+        let Some(Accepting::Tarpit { code, send_terminated, .. }) =
+            process.accepting.remove(&number)
         else {
             return false;
         };
-        if let Some(terminated) = farewell {
-            self.send(number, 1 - side, Parcel::Headers);
+        if let Some(terminated) = send_terminated {
+            self.send(number, 1 - side, Packet::Headers);
             if terminated {
                 let payload = Some(Payload::Terminated(Terminated {}));
-                self.send(number, 1 - side, Parcel::Frame(ReplicationMessage { payload }));
+                self.send(number, 1 - side, Packet::Frame(ReplicationMessage { payload }));
             }
         }
-        self.send(number, 1 - side, Parcel::Error(code));
+        self.send(number, 1 - side, Packet::Error(code));
         self.close(number, side);
         true
     }
 
     /// Handles the result of promoting the pending secret to active.
-    pub(crate) fn promoted(&mut self, side: usize, wire: u32, reply: Option<&Reply>) {
+    pub(crate) fn on_promoted(&mut self, side: usize, wire: u32, reply: Option<&Reply>) {
         let Some(process) = self.process(side) else { return };
         let Some(Accepting::Promoting(id)) = process.accepting.remove(&wire) else { return };
         match reply {
-            Some(Reply::Refused(Refusal::StreamSecret)) => self.refuse(side, wire, 7),
-            Some(Reply::Refused(_)) | None => self.refuse(side, wire, 13),
+            Some(Reply::Rejected(ApplyError::StreamSecret)) => self.reject(side, wire, 7),
+            Some(Reply::Rejected(_)) | None => self.reject(side, wire, 13),
             Some(_) => self.begin_accepted(side, wire, id),
         }
     }
 
     /// Handles the result of `ImportBegin`, which assigns the stream's epoch.
-    pub(crate) fn begun_accepted(&mut self, side: usize, wire: u32, reply: Option<&Reply>) {
+    pub(crate) fn on_accepted_begin(&mut self, side: usize, wire: u32, reply: Option<&Reply>) {
         let (now, names) = (self.now, self.names(side));
         let index = self.sides[side].store.index();
         let Some(process) = self.process(side) else { return };
@@ -161,12 +164,14 @@ impl World {
                 let options = LinkOptions { role: Role::Acceptor, peer_name, partition };
                 let pump = Pump::new(Link::new(options, now), id, names, *epoch, None);
                 process.begin(wire, pump, index, now);
-                self.send(wire, 1 - side, Parcel::Headers);
+                self.send(wire, 1 - side, Packet::Headers);
             }
-            Some(Reply::Refused(Refusal::MarkedForDeletion | Refusal::UnknownPeering(_))) => {
-                self.say_goodbye(side, wire, &id);
+            Some(Reply::Rejected(
+                ApplyError::MarkedForDeletion | ApplyError::UnknownPeering(_),
+            )) => {
+                self.reject_deleted(side, wire, &id);
             }
-            _ => self.refuse(side, wire, 13),
+            _ => self.reject(side, wire, 13),
         }
     }
 
@@ -177,7 +182,7 @@ impl World {
 
     /// Proposes a command, which commits after a random delay.
     pub(crate) fn propose(&mut self, side: usize, command: Command, waiter: Waiter) {
-        let due = self.now + self.chance.between(1, 25);
+        let due = self.now + self.rng.between(1, 25);
         if let Some(process) = self.process(side) {
             process.propose(due, command, waiter);
         }

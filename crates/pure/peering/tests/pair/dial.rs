@@ -7,16 +7,16 @@ use model::{PeeringState, Str};
 use peering::{Backoff, Link, LinkOptions, Role};
 use state::{Command, Reply};
 
-use crate::process::{Dial, Dialing, Stage, Waiter};
+use crate::process::{DialLoop, DialParams, Stage, Waiter};
 use crate::pump::{Control, End, Pump};
-use crate::wire_model::Parcel;
-use crate::world::World;
+use crate::simulation::Simulation;
+use crate::wire_model::Packet;
 
-const FIRST_DIAL_MS: u64 = 100;
-const OPEN_WITHIN_MS: u64 = 10_000;
-const LIVED_MS: u64 = 10_000;
+const FIRST_DIAL_DELAY_MS: u64 = 100;
+const OPEN_TIMEOUT_MS: u64 = 10_000;
+const BACKOFF_RESET_MS: u64 = 10_000;
 
-impl World {
+impl Simulation {
     /// Reconciles dial loops and streams with the stored peerings.
     pub(crate) fn reconcile(&mut self, side: usize) -> bool {
         let (now, store) = (self.now, self.sides[side].store.clone());
@@ -25,10 +25,10 @@ impl World {
         if !std::mem::take(&mut process.reconcile) {
             return false;
         }
-        let mut wanted: BTreeMap<Str, Dial> = BTreeMap::new();
+        let mut desired: BTreeMap<Str, DialParams> = BTreeMap::new();
         for row in &rows {
-            if let Some(dial) = Dial::of(&store, row) {
-                wanted.insert(dial.id.clone(), dial);
+            if let Some(dial) = DialParams::for_peering(&store, row) {
+                desired.insert(dial.id.clone(), dial);
             }
         }
         let mut numbers: Vec<u32> = process.dials.keys().copied().collect();
@@ -36,15 +36,15 @@ impl World {
         for number in numbers {
             let dial = &process.dials[&number].dial;
             let running = process.is_running(&dial.id);
-            let keep = running || wanted.get(&dial.id).is_some_and(|wanted| wanted == dial);
+            let keep = running || desired.get(&dial.id).is_some_and(|desired| desired == dial);
             let id = dial.id.clone();
             if keep {
-                wanted.remove(&id);
+                desired.remove(&id);
             } else if let Some(dialing) = process.dials.get_mut(&number) {
                 dialing.stopped = true;
             }
         }
-        let over: Vec<Str> = process
+        let ended: Vec<Str> = process
             .streams
             .iter()
             .filter(|(_, stream)| stream.running.is_some())
@@ -53,8 +53,8 @@ impl World {
             })
             .map(|(id, _)| id.clone())
             .collect();
-        for id in &over {
-            process.tell(id, Control::Delete);
+        for id in &ended {
+            process.send_control(id, Control::Delete);
         }
         let dead = rows.iter().filter(|row| !row.peering.state.is_live());
         let dead: Vec<_> = dead.map(|row| (row.peering.id.clone(), row.peering.state)).collect();
@@ -64,10 +64,10 @@ impl World {
             .find(|(id, state)| *state == PeeringState::Deleting || !process.cleaned.contains(id));
         let clean = dirty.filter(|_| !process.cleaning).map(|(id, _)| id.clone());
         process.cleaning |= clean.is_some();
-        for dial in wanted.into_values() {
+        for dial in desired.into_values() {
             let number = self.number();
-            let stage = Stage::Waiting { until: now + FIRST_DIAL_MS };
-            let dialing = Dialing { dial, backoff: Backoff::default(), stopped: false, stage };
+            let stage = Stage::Waiting { until: now + FIRST_DIAL_DELAY_MS };
+            let dialing = DialLoop { dial, backoff: Backoff::default(), stopped: false, stage };
             if let Some(process) = self.process(side) {
                 process.dials.insert(number, dialing);
             }
@@ -79,7 +79,7 @@ impl World {
     }
 
     /// Handles the result of one cleanup step for a deleted or terminated peering.
-    pub(crate) fn cleaned(&mut self, side: usize, id: Str, reply: Option<&Reply>) {
+    pub(crate) fn on_cleanup(&mut self, side: usize, id: Str, reply: Option<&Reply>) {
         if matches!(reply, Some(Reply::Bool(true)) | None) {
             let command = Command::PeeringCleanup { id: id.clone() };
             return self.propose(side, command, Waiter::Cleanup(id));
@@ -102,11 +102,11 @@ impl World {
             .flat_map(|process| process.dials.keys())
             .copied()
             .collect();
-        let mut moved = false;
+        let mut progressed = false;
         for number in numbers {
-            moved |= self.dial_step(side, number);
+            progressed |= self.dial_step(side, number);
         }
-        moved
+        progressed
     }
 
     fn dial_step(&mut self, side: usize, number: u32) -> bool {
@@ -114,28 +114,28 @@ impl World {
         let Some(process) = self.process(side) else { return false };
         let Some(dialing) = process.dials.get_mut(&number) else { return false };
         match &mut dialing.stage {
-            Stage::Waiting { .. } if dialing.stopped => self.leave(side, number),
+            Stage::Waiting { .. } if dialing.stopped => self.exit_dial_loop(side, number),
             Stage::Waiting { until } if *until <= now => self.open(side, number),
             Stage::Opening { wire, .. } if dialing.stopped => {
                 let wire = *wire;
                 self.hang_up(side, wire);
-                self.leave(side, number)
+                self.exit_dial_loop(side, number)
             }
             Stage::Opening { wire, link, until } => {
-                let (number_of_wire, late) = (*wire, *until <= now);
+                let (wire_number, timed_out) = (*wire, *until <= now);
                 let placeholder = LinkOptions {
                     role: Role::Acceptor,
                     peer_name: "".into(),
                     partition: "".into(),
                 };
                 let link = std::mem::replace(link.as_mut(), Link::new(placeholder, now));
-                self.answered(side, number, number_of_wire, link, late)
+                self.poll_first_response(side, number, wire_number, link, timed_out)
             }
             _ => false,
         }
     }
 
-    fn leave(&mut self, side: usize, number: u32) -> bool {
+    fn exit_dial_loop(&mut self, side: usize, number: u32) -> bool {
         if let Some(process) = self.process(side) {
             process.dials.remove(&number);
             process.reconcile = true;
@@ -144,7 +144,7 @@ impl World {
     }
 
     pub(crate) fn hang_up(&mut self, side: usize, wire: u32) {
-        self.send(wire, 1 - side, Parcel::Error(1));
+        self.send(wire, 1 - side, Packet::Error(1));
         self.close(wire, side);
     }
 
@@ -157,8 +157,8 @@ impl World {
             return false;
         };
         let row = store.peering_with_id(&dialing.dial.id);
-        let Some(dial) = row.and_then(|row| Dial::of(&store, &row)) else {
-            return self.leave(side, number);
+        let Some(dial) = row.and_then(|row| DialParams::for_peering(&store, &row)) else {
+            return self.exit_dial_loop(side, number);
         };
         dialing.dial = dial.clone();
         let role =
@@ -168,24 +168,31 @@ impl World {
         let wire = self.connect(side);
         if let Some(dialing) = self.process(side).and_then(|process| process.dials.get_mut(&number))
         {
-            let until = now + OPEN_WITHIN_MS;
+            let until = now + OPEN_TIMEOUT_MS;
             dialing.stage = Stage::Opening { wire, link: Box::new(link), until };
         }
-        self.send(wire, 1 - side, Parcel::Frame(open));
+        self.send(wire, 1 - side, Packet::Frame(open));
         true
     }
 
-    /// Polls for the acceptor's first response, failing the dial if `late` is set and none has
+    /// Polls for the acceptor's first response, failing the dial if `timed_out` is set and none has
     /// arrived.
-    fn answered(&mut self, side: usize, number: u32, wire: u32, link: Link, late: bool) -> bool {
+    fn poll_first_response(
+        &mut self,
+        side: usize,
+        number: u32,
+        wire: u32,
+        link: Link,
+        timed_out: bool,
+    ) -> bool {
         let now = self.now;
-        let word = self.wires.get_mut(&wire).and_then(|wire| wire.to[side].pop(now));
+        let packet = self.wires.get_mut(&wire).and_then(|wire| wire.to[side].pop(now));
         let Some(dialing) = self.process(side).and_then(|process| process.dials.get_mut(&number))
         else {
             return false;
         };
-        match word {
-            Some(Parcel::Headers) => {
+        match packet {
+            Some(Packet::Headers) => {
                 let link = Some(Box::new(link));
                 dialing.stage = Stage::Beginning { wire, link };
                 let (id, peer_id) = (dialing.dial.id.clone(), dialing.dial.remote_id.clone());
@@ -193,13 +200,13 @@ impl World {
                 self.propose(side, command, Waiter::BeginDialed(number));
                 true
             }
-            Some(Parcel::Error(code)) => {
+            Some(Packet::Error(code)) => {
                 self.close(wire, side);
                 self.dial_failed(side, number, code);
                 true
             }
             Some(other) => panic!("unexpected first response from the acceptor: {other:?}"),
-            None if late => {
+            None if timed_out => {
                 self.hang_up(side, wire);
                 self.dial_failed(side, number, 4);
                 true
@@ -213,7 +220,7 @@ impl World {
         }
     }
 
-    pub(crate) fn begun_dialed(&mut self, side: usize, number: u32, reply: Option<&Reply>) {
+    pub(crate) fn on_dialed_begin(&mut self, side: usize, number: u32, reply: Option<&Reply>) {
         let (now, index, names) = (self.now, self.sides[side].store.index(), self.names(side));
         let Some(process) = self.process(side) else { return };
         let Some(dialing) = process.dials.get_mut(&number) else { return };
@@ -237,27 +244,27 @@ impl World {
         let now = self.now;
         if let Some(dialing) = self.process(side).and_then(|process| process.dials.get_mut(&number))
         {
-            let until = now + dialing.backoff.failed(Some(code));
+            let until = now + dialing.backoff.on_failure(Some(code));
             dialing.stage = Stage::Waiting { until };
         }
-        self.note(|_| format!("side {side}: dial {number} failed with {code}"));
+        self.log_trace(|_| format!("side {side}: dial {number} failed with {code}"));
     }
 
     /// Handles the end of a dial loop's stream.
-    pub(crate) fn dialed_ended(&mut self, side: usize, number: u32, end: &End) {
+    pub(crate) fn on_dialed_stream_end(&mut self, side: usize, number: u32, end: &End) {
         let now = self.now;
         let Some(dialing) = self.process(side).and_then(|process| process.dials.get_mut(&number))
         else {
             return;
         };
         let End::Broken { code, .. } = end else {
-            self.leave(side, number);
+            self.exit_dial_loop(side, number);
             return;
         };
         if let Stage::Pumping { since } = dialing.stage
-            && now - since >= LIVED_MS
+            && now - since >= BACKOFF_RESET_MS
         {
-            dialing.backoff.succeeded();
+            dialing.backoff.on_success();
         }
         self.dial_failed(side, number, *code);
     }

@@ -9,96 +9,97 @@ use model::{Node, NodeService, PeeringState, Scope};
 use serde_json::json;
 use state::Command;
 
-use crate::side::read;
-use crate::world::World;
+use crate::side::parse_command;
+use crate::simulation::Simulation;
 
 const FRESH_MS: u64 = 45_000;
 const TIMEOUT_MS: u64 = 120_000;
 
 /// Returns two idle clusters with an established stream.
-fn peered() -> World {
-    let mut world = World::new(1);
-    world.run_until_quiet(60_000).expect("a stream");
-    world.run_until(40_000);
-    world
+fn peered() -> Simulation {
+    let mut sim = Simulation::new(1);
+    sim.run_until_quiet(60_000).expect("a stream");
+    sim.run_until(40_000);
+    sim
 }
 
-fn both(world: &World) -> [Option<PeeringState>; 2] {
-    [world.reported(0), world.reported(1)]
+fn reported_states(sim: &Simulation) -> [Option<PeeringState>; 2] {
+    [sim.reported(0), sim.reported(1)]
 }
 
-fn heard(world: &World, side: usize) -> u64 {
-    let process = world.sides[side].process.as_ref().expect("runs");
+fn last_frame_time(sim: &Simulation, side: usize) -> u64 {
+    let process = sim.sides[side].process.as_ref().expect("runs");
     let stream = process.streams.values().next().expect("a stream");
-    stream.record.link.as_ref().and_then(|link| link.last_heard_any).expect("heard")
+    stream.record.link.as_ref().and_then(|link| link.last_frame).expect("heard")
 }
 
 #[test]
 fn silent_peering_fails_after_45_s_and_redials_after_120_s() {
-    let mut world = peered();
-    assert_eq!(both(&world), [Some(Active); 2]);
+    let mut sim = peered();
+    assert_eq!(reported_states(&sim), [Some(Active); 2]);
     let (first, last) = {
-        let heard = [heard(&world, 0), heard(&world, 1)];
-        (heard[0].min(heard[1]), heard[0].max(heard[1]))
+        let last_frame_time = [last_frame_time(&sim, 0), last_frame_time(&sim, 1)];
+        (last_frame_time[0].min(last_frame_time[1]), last_frame_time[0].max(last_frame_time[1]))
     };
-    let dials = world.dialed_at.len();
-    world.cut(0);
-    world.cut(1);
-    world.run_until(first + FRESH_MS);
-    assert_eq!(both(&world), [Some(Active); 2]);
-    world.run_until(last + FRESH_MS + 1);
-    assert_eq!(both(&world), [Some(Failing); 2]);
+    let dials = sim.dialed_at.len();
+    sim.partition(0);
+    sim.partition(1);
+    sim.run_until(first + FRESH_MS);
+    assert_eq!(reported_states(&sim), [Some(Active); 2]);
+    sim.run_until(last + FRESH_MS + 1);
+    assert_eq!(reported_states(&sim), [Some(Failing); 2]);
 
-    world.run_until(first + TIMEOUT_MS - 1);
-    assert_eq!((world.ended.len(), world.dialed_at.len()), (0, dials));
-    world.run_until(last + TIMEOUT_MS);
-    assert_eq!(world.ended.len(), 2, "{:?}", world.ended);
-    assert!(world.ended.iter().all(|(_, _, text)| text.contains("heartbeat timeout")));
+    sim.run_until(first + TIMEOUT_MS - 1);
+    assert_eq!((sim.ended.len(), sim.dialed_at.len()), (0, dials));
+    sim.run_until(last + TIMEOUT_MS);
+    assert_eq!(sim.ended.len(), 2, "{:?}", sim.ended);
+    assert!(sim.ended.iter().all(|(_, _, text)| text.contains("heartbeat timeout")));
     // The first backoff delay is 2 s.
-    world.run_until(last + TIMEOUT_MS + 2_000);
-    assert_eq!(world.dialed_at.len(), dials + 1);
-    assert_eq!(both(&world), [Some(Failing); 2]);
+    sim.run_until(last + TIMEOUT_MS + 2_000);
+    assert_eq!(sim.dialed_at.len(), dials + 1);
+    assert_eq!(reported_states(&sim), [Some(Failing); 2]);
 
-    world.heal();
-    world.run_until_quiet(120_000).expect("a new stream");
-    assert_eq!(both(&world), [Some(Active); 2]);
-    assert_eq!(world.check(), Ok(()));
+    sim.heal();
+    sim.run_until_quiet(120_000).expect("a new stream");
+    assert_eq!(reported_states(&sim), [Some(Active); 2]);
+    assert_eq!(sim.check(), Ok(()));
 }
 
 /// The side that still receives frames stays active until the other one times out.
 #[test]
 fn one_way_partition_fails_on_receiving_side() {
-    for deaf in [0, 1] {
-        let mut world = peered();
-        let last = heard(&world, deaf);
-        world.cut(deaf);
-        world.run_until(last + FRESH_MS + 1);
-        assert_eq!(world.reported(deaf), Some(Failing));
-        assert_eq!(world.reported(1 - deaf), Some(Active));
-        world.run_until(last + TIMEOUT_MS - 1);
-        assert_eq!(world.ended, []);
-        world.run_until(last + TIMEOUT_MS + 1_000);
-        assert_eq!(world.ended.len(), 2, "{:?}", world.ended);
-        assert_eq!((world.ended[0].0, world.ended[0].1), (last + TIMEOUT_MS, deaf));
-        world.heal();
-        world.run_until_quiet(120_000).expect("a new stream");
-        assert_eq!(both(&world), [Some(Active); 2]);
+    for receiver in [0, 1] {
+        let mut sim = peered();
+        let last = last_frame_time(&sim, receiver);
+        sim.partition(receiver);
+        sim.run_until(last + FRESH_MS + 1);
+        assert_eq!(sim.reported(receiver), Some(Failing));
+        assert_eq!(sim.reported(1 - receiver), Some(Active));
+        sim.run_until(last + TIMEOUT_MS - 1);
+        assert_eq!(sim.ended, []);
+        sim.run_until(last + TIMEOUT_MS + 1_000);
+        assert_eq!(sim.ended.len(), 2, "{:?}", sim.ended);
+        assert_eq!((sim.ended[0].0, sim.ended[0].1), (last + TIMEOUT_MS, receiver));
+        sim.heal();
+        sim.run_until_quiet(120_000).expect("a new stream");
+        assert_eq!(reported_states(&sim), [Some(Active); 2]);
     }
 }
 
 /// Delayed frames restore the active state on arrival, without a redial.
 #[test]
 fn recovers_from_one_minute_stall_without_redial() {
-    let mut world = peered();
-    let (last, dials) = (heard(&world, 0).max(heard(&world, 1)), world.dialed_at.len());
+    let mut sim = peered();
+    let (last, dials) =
+        (last_frame_time(&sim, 0).max(last_frame_time(&sim, 1)), sim.dialed_at.len());
     let until = last + 60_000;
-    world.stall(0, until);
-    world.stall(1, until);
-    world.run_until(until - 1);
-    assert_eq!(both(&world), [Some(Failing); 2]);
-    world.run_until(until + 1_000);
-    assert_eq!(both(&world), [Some(Active); 2]);
-    assert_eq!((world.ended.len(), world.dialed_at.len()), (0, dials));
+    sim.stall(0, until);
+    sim.stall(1, until);
+    sim.run_until(until - 1);
+    assert_eq!(reported_states(&sim), [Some(Failing); 2]);
+    sim.run_until(until + 1_000);
+    assert_eq!(reported_states(&sim), [Some(Active); 2]);
+    assert_eq!((sim.ended.len(), sim.dialed_at.len()), (0, dials));
 }
 
 fn service(number: u64, bytes: usize) -> Command {
@@ -118,35 +119,38 @@ fn service(number: u64, bytes: usize) -> Command {
 
 /// Exports many services over a high-latency connection with a large buffer. Returns the peak
 /// backlog ahead of a heartbeat, in frames and bytes.
-fn bulk(count: u64, bytes: usize) -> (usize, usize) {
-    let mut world = peered();
-    world.net.room = 10_000;
-    world.net.latency = [20_000; 2];
+fn peak_heartbeat_backlog(count: u64, bytes: usize) -> (usize, usize) {
+    let mut sim = peered();
+    sim.net.capacity = 10_000;
+    sim.net.latency = [20_000; 2];
     for number in 0..count {
-        world.sides[0].own(service(number, bytes), 0);
+        sim.sides[0].local_write(service(number, bytes), 0);
     }
     let entry = json!({"Kind": "exported-services", "Name": "default", "Services": [
         {"Name": "*", "Consumers": [{"Peer": "to-west"}]},
     ]});
     let tenancy = json!({"partition": "default", "namespace": "default"});
-    let now = world.now;
-    world.sides[0].own(read(json!({"ConfigPut": {"tenancy": tenancy, "entry": entry}})), now);
-    world.run_until_quiet(3_600_000).expect("replication completes");
-    assert_eq!(world.check(), Ok(()));
-    assert_eq!(world.ended, []);
-    assert_eq!(Arc::strong_count(&world.sides[0].store), 1);
-    world.most_before_heartbeat
+    let now = sim.now;
+    sim.sides[0].local_write(
+        parse_command(json!({"ConfigPut": {"tenancy": tenancy, "entry": entry}})),
+        now,
+    );
+    sim.run_until_quiet(3_600_000).expect("replication completes");
+    assert_eq!(sim.check(), Ok(()));
+    assert_eq!(sim.ended, []);
+    assert_eq!(Arc::strong_count(&sim.sides[0].store), 1);
+    sim.peak_heartbeat_backlog
 }
 
 #[test]
 fn a_heartbeat_waits_behind_at_most_32_resources() {
-    let (frames, _) = bulk(100, 10);
+    let (frames, _) = peak_heartbeat_backlog(100, 10);
     assert_eq!(frames, 32);
 }
 
 #[test]
 fn a_heartbeat_waits_behind_at_most_a_mebibyte() {
-    let (frames, bytes) = bulk(12, 300 * 1024);
+    let (frames, bytes) = peak_heartbeat_backlog(12, 300 * 1024);
     assert!(frames < 32, "{frames}");
     assert!((900 * 1024..=1024 * 1024).contains(&bytes), "{bytes}");
 }

@@ -6,17 +6,17 @@
 //! the `random_scenarios_converge` tests.
 
 mod accept;
-mod chance;
+mod defects;
 mod dial;
-mod law;
+mod invariants;
 mod limits;
 mod operator;
-mod planted;
 mod process;
 mod pump;
+mod rng;
+mod scenario;
 mod seeds;
 mod side;
-mod storm;
+mod simulation;
 mod turn;
 mod wire_model;
-mod world;

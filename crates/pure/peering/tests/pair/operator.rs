@@ -7,82 +7,88 @@ use model::{PeeringState, Secret, Str};
 use serde_json::json;
 use state::{Command, Reply};
 
-use crate::side::read;
-use crate::world::World;
+use crate::side::parse_command;
+use crate::simulation::Simulation;
 
 /// Interval between the operator's checks, in milliseconds.
-const EVERY_MS: u64 = 900;
+const CHECK_INTERVAL_MS: u64 = 900;
 
 pub(crate) struct Operator {
     /// Index of the side that should be the dialer.
     pub(crate) dialer: usize,
-    pub(crate) next_look: u64,
+    pub(crate) next_check: u64,
     /// Counter for generating unique peering IDs and secrets.
-    drawn: u64,
+    serial: u64,
 }
 
 impl Operator {
     pub(crate) const fn new(dialer: usize) -> Self {
-        Self { dialer, next_look: 0, drawn: 0 }
+        Self { dialer, next_check: 0, serial: 0 }
     }
 
-    fn draw(&mut self) -> u64 {
-        self.drawn += 1;
-        self.drawn
+    fn next_serial(&mut self) -> u64 {
+        self.serial += 1;
+        self.serial
     }
 
     /// Returns `true` if both sides have matching peerings and secrets, so that a stream can be
     /// opened.
-    pub(crate) fn is_content(&self, world: &World) -> bool {
-        let (Some(dialer), Some(acceptor)) = (row(world, self.dialer), row(world, 1 - self.dialer))
+    pub(crate) fn is_peered(&self, sim: &Simulation) -> bool {
+        let (Some(dialer), Some(acceptor)) = (row(sim, self.dialer), row(sim, 1 - self.dialer))
         else {
             return false;
         };
-        let secrets = |side: usize, id: &Str| world.sides[side].store.peering_secrets(id);
-        let (Some(ours), Some(theirs)) = (
+        let secrets = |side: usize, id: &Str| sim.sides[side].store.peering_secrets(id);
+        let (Some(dialer_entry), Some(acceptor_entry)) = (
             secrets(self.dialer, &dialer.peering.id),
             secrets(1 - self.dialer, &acceptor.peering.id),
         ) else {
             return false;
         };
-        let opens = [&theirs.active, &theirs.pending].into_iter().flatten();
+        let accepted = [&acceptor_entry.active, &acceptor_entry.pending].into_iter().flatten();
         let live = |row: &StoredPeering| row.peering.state.is_live();
         live(&dialer)
             && live(&acceptor)
             && dialer.is_dialer()
             && !acceptor.is_dialer()
             && dialer.peering.peer_id == acceptor.peering.id
-            && ours.active.as_ref().is_some_and(|ours| opens.into_iter().any(|s| s.matches(ours)))
+            && dialer_entry
+                .active
+                .as_ref()
+                .is_some_and(|dialer_entry| accepted.into_iter().any(|s| s.matches(dialer_entry)))
     }
 }
 
 /// Returns the side's single peering.
-fn row(world: &World, side: usize) -> Option<Arc<StoredPeering>> {
-    world.sides[side].store.all_peerings().into_iter().next()
+fn row(sim: &Simulation, side: usize) -> Option<Arc<StoredPeering>> {
+    sim.sides[side].store.all_peerings().into_iter().next()
 }
 
-impl World {
+impl Simulation {
     /// Runs the operator's check and repair, if due.
     pub(crate) fn operate(&mut self) -> bool {
-        if self.operator.next_look > self.now {
+        if self.operator.next_check > self.now {
             return false;
         }
-        self.operator.next_look = self.now + EVERY_MS;
-        if self.sides.iter().any(|side| side.process.is_none()) || self.operator.is_content(self) {
+        self.operator.next_check = self.now + CHECK_INTERVAL_MS;
+        if self.sides.iter().any(|side| side.process.is_none()) || self.operator.is_peered(self) {
             return true;
         }
         let dialer = self.operator.dialer;
-        let (ours, theirs) = (row(self, dialer), row(self, 1 - dialer));
+        let (dialer_entry, acceptor_entry) = (row(self, dialer), row(self, 1 - dialer));
         let state = |row: &Option<Arc<StoredPeering>>| row.as_ref().map(|row| row.peering.state);
-        if [state(&ours), state(&theirs)].contains(&Some(PeeringState::Deleting)) {
+        if [state(&dialer_entry), state(&acceptor_entry)].contains(&Some(PeeringState::Deleting)) {
             return true;
         }
-        let wrong_way = |row: &Option<Arc<StoredPeering>>, dials: bool| {
+        let wrong_role = |row: &Option<Arc<StoredPeering>>, dials: bool| {
             row.as_ref().is_some_and(|row| row.is_dialer() != dials)
         };
-        if wrong_way(&theirs, false) || state(&theirs) == Some(PeeringState::Terminated) {
+        if wrong_role(&acceptor_entry, false)
+            || state(&acceptor_entry) == Some(PeeringState::Terminated)
+        {
             self.delete(1 - dialer);
-        } else if wrong_way(&ours, true) || (ours.is_some() && self.chance.one_in(4)) {
+        } else if wrong_role(&dialer_entry, true) || (dialer_entry.is_some() && self.rng.one_in(4))
+        {
             self.delete(dialer);
         } else {
             self.peer();
@@ -91,7 +97,7 @@ impl World {
     }
 
     pub(crate) fn delete(&mut self, side: usize) {
-        self.note(|_| format!("side {side}: operator deletes the peering"));
+        self.log_trace(|_| format!("side {side}: operator deletes the peering"));
         let (now, (name, partition)) = (self.now, self.names(side));
         self.sides[side].apply(Command::PeeringDelete { partition, name }, now);
         self.last_activity = now;
@@ -101,35 +107,35 @@ impl World {
     pub(crate) fn peer(&mut self) {
         let (now, dialer) = (self.now, self.operator.dialer);
         let acceptor = 1 - dialer;
-        let drawn = self.operator.draw();
-        let secret = |what: &str| Secret::new(format!("{what} {drawn}"));
-        let peering = self.new_row(acceptor, drawn, json!({}));
+        let serial = self.operator.next_serial();
+        let secret = |kind: &str| Secret::new(format!("{kind} {serial}"));
+        let peering = self.new_row(acceptor, serial, json!({}));
         let establishment = secret("establishment");
         let command = Command::PeeringGenerate { peering, establishment: establishment.clone() };
         self.last_activity = now;
-        if let Reply::Refused(_) = self.sides[acceptor].apply(command, now) {
+        if let Reply::Rejected(_) = self.sides[acceptor].apply(command, now) {
             return;
         }
-        let reachable =
-            self.net.cut == [false; 2] && self.sides.iter().all(|side| side.process.is_some());
+        let reachable = self.net.partitioned == [false; 2]
+            && self.sides.iter().all(|side| side.process.is_some());
         // Sometimes the token is never used.
-        if !reachable || self.chance.one_in(10) {
+        if !reachable || self.rng.one_in(10) {
             return;
         }
         let Some(id) = row(self, acceptor).map(|row| row.peering.id.clone()) else { return };
         let pending = secret("stream");
         let command =
             Command::PeeringExchange { id: id.clone(), establishment, pending: pending.clone() };
-        if let Reply::Refused(_) = self.sides[acceptor].apply(command, now) {
+        if let Reply::Rejected(_) = self.sides[acceptor].apply(command, now) {
             return;
         }
         // Sometimes the response to the secret exchange is lost.
-        if self.chance.one_in(10) {
+        if self.rng.one_in(10) {
             return;
         }
-        self.note(|_| format!("side {dialer}: operator establishes with a new token"));
+        self.log_trace(|_| format!("side {dialer}: operator establishes with a new token"));
         let fields = json!({"PeerID": &*id, "PeerServerAddresses": ["192.0.2.7:8503"]});
-        let peering = self.new_row(dialer, drawn + 1_000_000, fields);
+        let peering = self.new_row(dialer, serial + 1_000_000, fields);
         self.sides[dialer].apply(Command::PeeringEstablish { peering, active: pending }, now);
     }
 
@@ -145,7 +151,7 @@ impl World {
         let command = json!({"PeeringEstablish": {
             "peering": {"peering": row, "manual_addresses": []}, "active": "",
         }});
-        match read(command) {
+        match parse_command(command) {
             Command::PeeringEstablish { peering, .. } => peering,
             other => panic!("not a row: {other:?}"),
         }

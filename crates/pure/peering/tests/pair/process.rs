@@ -15,7 +15,7 @@ pub(crate) struct Process {
     /// Running streams by connection number.
     pub(crate) pumps: BTreeMap<u32, Pump>,
     pub(crate) accepting: BTreeMap<u32, Accepting>,
-    pub(crate) dials: BTreeMap<u32, Dialing>,
+    pub(crate) dials: BTreeMap<u32, DialLoop>,
     /// Stream records by local peering ID.
     pub(crate) streams: BTreeMap<Str, Stream>,
     /// Uncommitted proposals in log order.
@@ -30,12 +30,12 @@ pub(crate) struct Process {
 pub(crate) enum Accepting {
     Promoting(Str),
     Beginning(Str),
-    /// A delayed rejection. If `farewell` is set, headers are sent first, followed by a Terminated
+    /// A delayed rejection. If `send_terminated` is set, headers are sent first, followed by a Terminated
     /// frame if it is `true`.
     Tarpit {
         until: u64,
         code: i32,
-        farewell: Option<bool>,
+        send_terminated: Option<bool>,
     },
 }
 
@@ -68,14 +68,14 @@ pub(crate) enum Waiter {
 
 /// Parameters for dialing a peering.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Dial {
+pub(crate) struct DialParams {
     pub(crate) id: Str,
     pub(crate) remote_id: Str,
     pub(crate) secret: Secret<String>,
 }
 
-impl Dial {
-    pub(crate) fn of(store: &Store, row: &StoredPeering) -> Option<Self> {
+impl DialParams {
+    pub(crate) fn for_peering(store: &Store, row: &StoredPeering) -> Option<Self> {
         if !row.peering.state.is_live() || !row.is_dialer() {
             return None;
         }
@@ -85,8 +85,8 @@ impl Dial {
 }
 
 /// State of a dial loop.
-pub(crate) struct Dialing {
-    pub(crate) dial: Dial,
+pub(crate) struct DialLoop {
+    pub(crate) dial: DialParams,
     pub(crate) backoff: Backoff,
     /// `true` if the loop must exit at its next step. A replacement may already be running.
     pub(crate) stopped: bool,
@@ -109,8 +109,8 @@ impl Process {
     /// Registers a new stream; of two streams, the one with the older epoch is replaced. Changes
     /// after `index` are delivered incrementally.
     pub(crate) fn begin(&mut self, wire: u32, mut pump: Pump, index: u64, now: u64) {
-        let told = ExportsChanged { index, ..ExportsChanged::default() };
-        pump.link.handle(Event::ExportsChanged(told), now);
+        let baseline = ExportsChanged { index, ..ExportsChanged::default() };
+        pump.link.handle(Event::ExportsChanged(baseline), now);
         let stream = self.streams.entry(pump.id.clone()).or_default();
         match stream.running {
             Some((newer, _)) if newer > pump.epoch => pump.control.push_back(Control::Replaced),
@@ -139,7 +139,7 @@ impl Process {
             && stream.running.is_some_and(|(epoch, _)| epoch == pump.epoch)
         {
             stream.running = None;
-            stream.record.ended(error, now);
+            stream.record.on_stream_end(error, now);
         }
         self.streams.retain(|_, stream| !stream.forgotten || stream.running.is_some());
         self.reconcile = true;
@@ -152,7 +152,7 @@ impl Process {
         self.streams.retain(|_, stream| !stream.forgotten || stream.running.is_some());
     }
 
-    pub(crate) fn tell(&mut self, id: &Str, control: Control) {
+    pub(crate) fn send_control(&mut self, id: &Str, control: Control) {
         let wire = self.streams.get(id).and_then(|stream| stream.running);
         if let Some((_, wire)) = wire
             && let Some(pump) = self.pumps.get_mut(&wire)

@@ -94,28 +94,28 @@ impl Pump {
         store: &Store,
         now: u64,
     ) -> Result<(Option<Command>, bool), End> {
-        let (mut command, mut moved) = (None, false);
+        let (mut command, mut progressed) = (None, false);
         while let Some(step) = self.writer.next_step(store) {
-            moved = true;
+            progressed = true;
             match step {
                 ImportStep::Write(attempt) => command = Some(attempt.command),
-                ImportStep::Tell(event) => self.link.handle(event, now),
+                ImportStep::Notify(event) => self.link.handle(event, now),
                 ImportStep::End { code, message } => {
                     return Err(End::broken(code.number(), &message));
                 }
             }
         }
-        Ok((command, moved))
+        Ok((command, progressed))
     }
 
     /// Reports the result of the last command; `None` means that no reply arrived.
-    pub(crate) fn written(&mut self, reply: Option<&Reply>, store: &Store) {
+    pub(crate) fn on_write_result(&mut self, reply: Option<&Reply>, store: &Store) {
         let result = match reply {
-            None => Err(WriteError::Unable("no quorum".to_owned())),
-            Some(Reply::Refused(refusal)) => Err(refusal.clone().into()),
+            None => Err(WriteError::Transient("no quorum".to_owned())),
+            Some(Reply::Rejected(error)) => Err(error.clone().into()),
             Some(_) => Ok(()),
         };
-        self.writer.written(result, store);
+        self.writer.on_write_result(result, store);
     }
 
     /// Returns `true` if the stream has no work apart from heartbeats.

@@ -6,8 +6,8 @@
 )]
 #![allow(clippy::print_stderr, reason = "one_seed prints its trace")]
 
-use crate::storm::{STEPS, Storm};
-use crate::world::World;
+use crate::scenario::{STEPS, Scenario};
+use crate::simulation::Simulation;
 
 /// Number of seeds for each of the four tests, which run in parallel.
 const SEEDS: u64 = 500;
@@ -20,9 +20,9 @@ fn number(variable: &str) -> Option<u64> {
 fn run(quarter: u64) {
     let count = number("PAIR_SEEDS").map_or(SEEDS, |seeds| seeds.div_ceil(4));
     for seed in (0..count).map(|number| number * 4 + quarter) {
-        let mut world = World::new(seed);
-        let outcome = world.weather(Storm { steps: STEPS, defect: None });
-        let outcome = outcome.and_then(|()| match world.failed_proofs() {
+        let mut sim = Simulation::new(seed);
+        let outcome = sim.run_scenario(Scenario { steps: STEPS, defect: None });
+        let outcome = outcome.and_then(|()| match sim.failed_proofs() {
             0 => Ok(()),
             failed => Err(format!("{failed} streams ended with a proof mismatch")),
         });
@@ -58,18 +58,18 @@ fn random_scenarios_converge_4() {
 #[test]
 fn one_seed_is_deterministic() {
     let seed = number("PAIR_SEED");
-    let story = |seed| {
-        let mut world = World::new(seed);
-        world.trace = Some(Vec::new());
-        let outcome = world.weather(Storm { steps: STEPS, defect: None });
-        (world.trace.unwrap_or_default(), outcome)
+    let run_traced = |seed| {
+        let mut sim = Simulation::new(seed);
+        sim.trace = Some(Vec::new());
+        let outcome = sim.run_scenario(Scenario { steps: STEPS, defect: None });
+        (sim.trace.unwrap_or_default(), outcome)
     };
-    let (trace, outcome) = story(seed.unwrap_or(7));
+    let (trace, outcome) = run_traced(seed.unwrap_or(7));
     if seed.is_some() {
         for line in &trace {
             eprintln!("{line}");
         }
     }
     assert_eq!(outcome, Ok(()));
-    assert_eq!(story(seed.unwrap_or(7)).0, trace);
+    assert_eq!(run_traced(seed.unwrap_or(7)).0, trace);
 }

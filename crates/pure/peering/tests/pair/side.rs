@@ -22,10 +22,10 @@ pub(crate) struct Side {
     pub(crate) process: Option<Process>,
     pub(crate) starts_at: u64,
     /// Commands from local clients, replayed to check that imports leave local rows untouched.
-    pub(crate) own: Vec<Command>,
-    requests: u64,
+    pub(crate) local_write: Vec<Command>,
+    request_count: u64,
     /// Injected defect: the first service that is unexported stays exported.
-    pub(crate) stubborn: bool,
+    pub(crate) skip_unexport: bool,
     stuck: Option<QualifiedName>,
 }
 
@@ -39,9 +39,9 @@ impl Side {
             store: Arc::default(),
             process: Some(Process::default()),
             starts_at: 0,
-            own: Vec::new(),
-            requests: 0,
-            stubborn: false,
+            local_write: Vec::new(),
+            request_count: 0,
+            skip_unexport: false,
             stuck: None,
         };
         let root = json!({
@@ -51,29 +51,29 @@ impl Side {
             "IntermediateCerts": null, "Active": true, "PrivateKeyType": "ec", "PrivateKeyBits": 256,
         });
         let ca = json!({"cluster_id": datacenter, "roots": [root], "private_key": "none"});
-        side.own(read(json!({"CaInitialise": ca})), 0);
+        side.local_write(parse_command(json!({"CaInitialise": ca})), 0);
         if partition != "default" {
             let row = json!({"Name": partition, "ModifyIndex": 0});
-            side.own(read(json!({"PartitionPut": {"partition": row}})), 0);
+            side.local_write(parse_command(json!({"PartitionPut": {"partition": row}})), 0);
         }
         let row = json!({"Name": "team", "Partition": partition, "ModifyIndex": 0});
-        side.own(read(json!({"NamespacePut": {"namespace": row}})), 0);
+        side.local_write(parse_command(json!({"NamespacePut": {"namespace": row}})), 0);
         side
     }
 
     /// Applies a write from a local client and records it for replay.
-    pub(crate) fn own(&mut self, command: Command, now: u64) -> Reply {
-        self.own.push(command.clone());
+    pub(crate) fn local_write(&mut self, command: Command, now: u64) -> Reply {
+        self.local_write.push(command.clone());
         self.apply(command, now)
     }
 
     /// Applies a committed log entry and notifies the running streams.
     pub(crate) fn apply(&mut self, command: Command, now: u64) -> Reply {
-        self.requests += 1;
+        self.request_count += 1;
         let is_import = matches!(command, Command::ReplaceImported { .. });
-        let before = if self.stubborn { self.exported() } else { Vec::new() };
+        let before = if self.skip_unexport { self.exported() } else { Vec::new() };
         let envelope =
-            Envelope { format: FORMAT, now, request_id: RequestId(self.requests, 1), command };
+            Envelope { format: FORMAT, now, request_id: RequestId(self.request_count, 1), command };
         let store = Arc::make_mut(&mut self.store);
         let index = store.index().max(1) + 1;
         let Applied { reply, touched } = store.apply(index, &envelope);
@@ -83,8 +83,8 @@ impl Side {
         let about_peerings = |table| matches!(table, TableId::Peerings | TableId::Secrets);
         if is_import {
             // Per-peer accounting tables are keyed by peering ID rather than peer name.
-            let booked = |table| matches!(table, TableId::Imports | TableId::ImportBytes);
-            for row in touched.iter().filter(|row| !booked(row.table)) {
+            let is_accounting = |table| matches!(table, TableId::Imports | TableId::ImportBytes);
+            for row in touched.iter().filter(|row| !is_accounting(row.table)) {
                 let peer = row.key.parts().get(1).cloned().unwrap_or_default();
                 assert_eq!(
                     peer, *self.peer_name,
@@ -93,12 +93,12 @@ impl Side {
                 );
             }
         }
-        if self.stubborn && self.stuck.is_none() {
+        if self.skip_unexport && self.stuck.is_none() {
             let now = self.exported();
             self.stuck = before.into_iter().find(|name| !now.contains(name));
         }
         let affected = Affected::by(&self.store, &self.partition, &touched);
-        let changed = ExportsChanged::of(&self.partition, index, affected);
+        let changed = ExportsChanged::from_affected(&self.partition, index, affected);
         if let Some(process) = &mut self.process {
             process.reconcile |= touched.iter().any(|row| about_peerings(row.table));
             for pump in process.pumps.values_mut() {
@@ -112,7 +112,7 @@ impl Side {
     pub(crate) fn source(&self) -> Box<dyn ExportSource + '_> {
         match &self.stuck {
             None => Box::new(self.exports()),
-            Some(stuck) => Box::new(Stubborn { exports: self.exports(), stuck }),
+            Some(stuck) => Box::new(StaleExports { exports: self.exports(), stuck }),
         }
     }
 
@@ -123,7 +123,7 @@ impl Side {
             partition: &self.partition,
             peer_name: &self.peer_name,
             connect: self.connect,
-            held_back: false,
+            suspended: false,
             server_addresses: |_| vec!["192.0.2.7:8503".to_owned()],
         }
     }
@@ -134,12 +134,12 @@ impl Side {
 }
 
 /// A faulty export source that keeps listing one unexported service.
-struct Stubborn<'s> {
+struct StaleExports<'s> {
     exports: StoreExports<'s>,
     stuck: &'s QualifiedName,
 }
 
-impl ExportSource for Stubborn<'_> {
+impl ExportSource for StaleExports<'_> {
     fn services(&self) -> Vec<Str> {
         let QualifiedName { namespace, name } = self.stuck.clone();
         let stuck = ServiceName { partition: self.exports.partition.into(), namespace, name };
@@ -148,9 +148,9 @@ impl ExportSource for Stubborn<'_> {
         names
     }
 
-    fn services_among(&self, wanted: &BTreeSet<Str>) -> Vec<Str> {
-        let is_wanted = |name: &Str| wanted.contains(name.to_lowercase().as_str());
-        self.services().into_iter().filter(is_wanted).collect()
+    fn services_among(&self, names: &BTreeSet<Str>) -> Vec<Str> {
+        let is_requested = |name: &Str| names.contains(name.to_lowercase().as_str());
+        self.services().into_iter().filter(is_requested).collect()
     }
 
     fn is_proxied(&self, service: &str) -> bool {
@@ -183,7 +183,7 @@ impl ExportSource for Stubborn<'_> {
 }
 
 /// Parses a command from JSON.
-pub(crate) fn read(command: serde_json::Value) -> Command {
+pub(crate) fn parse_command(command: serde_json::Value) -> Command {
     let text = command.to_string();
     serde_json::from_value(command).unwrap_or_else(|error| panic!("{error}: {text}"))
 }

@@ -6,26 +6,26 @@ use state::Command;
 
 use crate::process::{Process, Waiter};
 use crate::pump::{Control, End, Pump};
-use crate::wire_model::Parcel;
-use crate::world::World;
+use crate::simulation::Simulation;
+use crate::wire_model::Packet;
 
-impl World {
+impl Simulation {
     /// Runs one round. Returns `true` if there was progress.
     pub(crate) fn turn(&mut self) -> bool {
-        let mut moved = self.operate();
+        let mut progressed = self.operate();
         for side in [0, 1] {
             if self.sides[side].process.is_none() && self.sides[side].starts_at <= self.now {
                 let process = Process { reconcile: true, ..Process::default() };
                 self.sides[side].process = Some(process);
-                self.note(|_| format!("side {side}: started"));
-                moved = true;
+                self.log_trace(|_| format!("side {side}: started"));
+                progressed = true;
             }
-            moved |= self.close_dead_ends(side);
-            moved |= self.commit(side);
-            moved |= self.reconcile(side);
-            moved |= self.accept(side);
-            moved |= self.leave_tarpits(side);
-            moved |= self.dial(side);
+            progressed |= self.reset_dead_connections(side);
+            progressed |= self.commit(side);
+            progressed |= self.reconcile(side);
+            progressed |= self.accept(side);
+            progressed |= self.flush_tarpit(side);
+            progressed |= self.dial(side);
             let wires: Vec<u32> = self.sides[side]
                 .process
                 .iter()
@@ -33,26 +33,26 @@ impl World {
                 .copied()
                 .collect();
             for wire in wires {
-                moved |= self.pump(side, wire);
+                progressed |= self.pump(side, wire);
             }
         }
-        moved
+        progressed
     }
 
     /// Resets connections on which data arrives for a closed or crashed endpoint.
-    fn close_dead_ends(&mut self, side: usize) -> bool {
+    fn reset_dead_connections(&mut self, side: usize) -> bool {
         let now = self.now;
         let dead = self.sides[side].process.is_none();
         let mut resets = Vec::new();
         for (number, wire) in &mut self.wires {
-            let answerable = wire.closed[side] || (dead && wire.dialer != side);
-            if answerable && wire.to[side].due(now) {
+            let should_reset = wire.closed[side] || (dead && wire.dialer != side);
+            if should_reset && wire.to[side].due(now) {
                 wire.to[side].queue.clear();
                 resets.push(*number);
             }
         }
         for number in &resets {
-            self.send(*number, 1 - side, Parcel::Error(14));
+            self.send(*number, 1 - side, Packet::Error(14));
             self.close(*number, side);
         }
         !resets.is_empty()
@@ -68,9 +68,9 @@ impl World {
         let Some(proposal) = process.proposals.pop_front() else { return false };
         self.last_activity = now;
         let is_import = matches!(proposal.waiter, Waiter::Import(_));
-        let fails = is_import && self.flaky.is_some_and(|many| self.chance.one_in(many));
+        let fails = is_import && self.flaky.is_some_and(|odds| self.rng.one_in(odds));
         // A proposal that gets no reply may or may not have been committed.
-        let lost = fails && self.chance.one_in(2);
+        let lost = fails && self.rng.one_in(2);
         let reply = (!lost).then(|| self.sides[side].apply(proposal.command, now));
         let reply = reply.filter(|_| !fails);
         match proposal.waiter {
@@ -80,10 +80,10 @@ impl World {
                     pump.terminating = false;
                 }
             }
-            Waiter::Promote(wire) => self.promoted(side, wire, reply.as_ref()),
-            Waiter::BeginAccepted(wire) => self.begun_accepted(side, wire, reply.as_ref()),
-            Waiter::BeginDialed(number) => self.begun_dialed(side, number, reply.as_ref()),
-            Waiter::Cleanup(id) => self.cleaned(side, id, reply.as_ref()),
+            Waiter::Promote(wire) => self.on_promoted(side, wire, reply.as_ref()),
+            Waiter::BeginAccepted(wire) => self.on_accepted_begin(side, wire, reply.as_ref()),
+            Waiter::BeginDialed(number) => self.on_dialed_begin(side, number, reply.as_ref()),
+            Waiter::Cleanup(id) => self.on_cleanup(side, id, reply.as_ref()),
         }
         true
     }
@@ -91,7 +91,7 @@ impl World {
     fn import_written(&mut self, side: usize, wire: u32, reply: Option<&state::Reply>) {
         let store = self.sides[side].store.clone();
         if let Some(pump) = self.process(side).and_then(|process| process.pumps.get_mut(&wire)) {
-            pump.written(reply, &store);
+            pump.on_write_result(reply, &store);
         }
     }
 
@@ -100,13 +100,13 @@ impl World {
         let mut pump = match self.process(side).and_then(|process| process.pumps.remove(&wire)) {
             Some(pump) if !pump.terminating => pump,
             Some(pump) => {
-                self.keep(side, wire, pump);
+                self.store_pump(side, wire, pump);
                 return false;
             }
             None => return false,
         };
         let outcome = self.pump_once(side, wire, &mut pump);
-        self.keep(side, wire, pump);
+        self.store_pump(side, wire, pump);
         outcome.unwrap_or_else(|end| {
             self.end(side, wire, &end);
             true
@@ -114,20 +114,20 @@ impl World {
     }
 
     fn pump_once(&mut self, side: usize, wire: u32, pump: &mut Pump) -> Result<bool, End> {
-        let settled = self.settle(side, wire, pump)?;
+        let flushed = self.flush(side, wire, pump)?;
         if pump.terminating {
-            return Ok(settled);
+            return Ok(flushed);
         }
         let (command, imported) = pump.import(&self.sides[side].store, self.now)?;
         if let Some(command) = command {
             self.propose(side, command, Waiter::Import(wire));
         }
-        let Some(event) = self.event(side, wire, pump)? else { return Ok(settled || imported) };
+        let Some(event) = self.event(side, wire, pump)? else { return Ok(flushed || imported) };
         pump.link.handle(event, self.now);
         Ok(true)
     }
 
-    fn keep(&mut self, side: usize, wire: u32, pump: Pump) {
+    fn store_pump(&mut self, side: usize, wire: u32, pump: Pump) {
         if let Some(process) = self.process(side) {
             process.update(&pump);
             process.pumps.insert(wire, pump);
@@ -149,19 +149,19 @@ impl World {
         }
         if pump.peer_open
             && pump.link.is_ready()
-            && let Some(parcel) = self.wires.get_mut(&wire).and_then(|w| w.to[side].pop(now))
+            && let Some(packet) = self.wires.get_mut(&wire).and_then(|w| w.to[side].pop(now))
         {
-            if !parcel.is_heartbeat() {
+            if !packet.is_heartbeat() {
                 self.last_activity = now;
             }
-            return match parcel {
-                Parcel::Frame(frame) => Ok(Some(Event::Frame(frame))),
-                Parcel::Eof => {
+            return match packet {
+                Packet::Frame(frame) => Ok(Some(Event::Frame(frame))),
+                Packet::Eof => {
                     pump.peer_open = false;
                     Ok(Some(Event::PeerEof))
                 }
-                Parcel::Error(code) => Err(End::broken(code, "transport error")),
-                Parcel::Headers => Ok(None),
+                Packet::Error(code) => Err(End::broken(code, "transport error")),
+                Packet::Headers => Ok(None),
             };
         }
         if pump.changes.front().is_some_and(|(due, _)| *due <= now) {
@@ -172,13 +172,13 @@ impl World {
     }
 
     /// Performs effects and sends frames until none are left or the connection is full.
-    fn settle(&mut self, side: usize, wire: u32, pump: &mut Pump) -> Result<bool, End> {
-        let mut moved = false;
+    fn flush(&mut self, side: usize, wire: u32, pump: &mut Pump) -> Result<bool, End> {
+        let mut progressed = false;
         loop {
             while let Some(effect) = pump.link.poll_effect() {
-                moved = true;
+                progressed = true;
                 match effect {
-                    Effect::Import(ticket, request) => pump.writer.take(ticket, request),
+                    Effect::Import(ticket, request) => pump.writer.enqueue(ticket, request),
                     Effect::Terminated => {
                         let command = Command::PeeringTerminate {
                             id: pump.id.clone(),
@@ -190,7 +190,7 @@ impl World {
                     }
                     Effect::HalfClose => {
                         pump.may_send = false;
-                        self.send(wire, 1 - side, Parcel::Eof);
+                        self.send(wire, 1 - side, Packet::Eof);
                     }
                     Effect::Ended => return Err(End::Done),
                     Effect::Fail { code, message } => {
@@ -198,16 +198,16 @@ impl World {
                     }
                 }
             }
-            if !pump.may_send || !self.has_room(wire, 1 - side) {
-                return Ok(moved);
+            if !pump.may_send || !self.has_capacity(wire, 1 - side) {
+                return Ok(progressed);
             }
             let source = self.sides[side].source();
             let Some(frame) = pump.link.poll_transmit(self.now, &*source) else {
-                return Ok(moved);
+                return Ok(progressed);
             };
             drop(source);
-            self.send(wire, 1 - side, Parcel::Frame(frame));
-            moved = true;
+            self.send(wire, 1 - side, Packet::Frame(frame));
+            progressed = true;
         }
     }
 
@@ -221,22 +221,22 @@ impl World {
             End::Done | End::Replaced => None,
         };
         process.end(&pump, error, now);
-        self.note(|_| format!("side {side}: stream {wire} ended: {end:?}"));
+        self.log_trace(|_| format!("side {side}: stream {wire} ended: {end:?}"));
         self.ended.push((self.now, side, format!("{end:?}")));
         self.last_activity = self.now;
         match (pump.dialed_by, end) {
             (Some(_), _) => self.hang_up(side, wire),
             (None, End::Broken { code, message }) if message != "transport error" => {
-                self.send(wire, 1 - side, Parcel::Error(*code));
+                self.send(wire, 1 - side, Packet::Error(*code));
                 self.close(wire, side);
             }
             (None, _) => {
-                self.send(wire, 1 - side, Parcel::Eof);
+                self.send(wire, 1 - side, Packet::Eof);
                 self.close(wire, side);
             }
         }
         if let Some(number) = pump.dialed_by {
-            self.dialed_ended(side, number, end);
+            self.on_dialed_stream_end(side, number, end);
         }
     }
 }

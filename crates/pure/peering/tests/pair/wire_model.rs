@@ -8,7 +8,7 @@ use wire::peerstream::replication_message::Payload;
 
 /// A unit of traffic on a stream, delivered in order.
 #[derive(Clone, Debug)]
-pub(crate) enum Parcel {
+pub(crate) enum Packet {
     /// The acceptor has accepted the call.
     Headers,
     Frame(ReplicationMessage),
@@ -18,7 +18,7 @@ pub(crate) enum Parcel {
     Error(i32),
 }
 
-impl Parcel {
+impl Packet {
     pub(crate) fn is_heartbeat(&self) -> bool {
         let Self::Frame(frame) = self else { return false };
         matches!(frame.payload, Some(Payload::Heartbeat(_)))
@@ -39,47 +39,47 @@ impl Parcel {
 #[derive(Debug, Default)]
 pub(crate) struct Direction {
     /// Packets in flight with their arrival times.
-    pub(crate) queue: VecDeque<(u64, Parcel)>,
+    pub(crate) queue: VecDeque<(u64, Packet)>,
     /// `true` if all traffic is dropped for the rest of the stream, as when a firewall loses the
     /// connection's state.
-    pub(crate) holed: bool,
+    pub(crate) blackholed: bool,
     /// Number of dropped frames. They are never acknowledged, so they keep occupying the send
     /// buffer.
-    pub(crate) swallowed: usize,
+    pub(crate) dropped: usize,
 }
 
 impl Direction {
-    pub(crate) fn push(&mut self, due: u64, parcel: Parcel) {
-        if self.holed {
-            self.swallowed += usize::from(matches!(parcel, Parcel::Frame(_)));
+    pub(crate) fn push(&mut self, due: u64, packet: Packet) {
+        if self.blackholed {
+            self.dropped += usize::from(matches!(packet, Packet::Frame(_)));
             return;
         }
         // Preserve ordering even if the latency changes.
         let due = self.queue.back().map_or(due, |(last, _)| due.max(*last));
-        self.queue.push_back((due, parcel));
+        self.queue.push_back((due, packet));
     }
 
-    pub(crate) fn has_room(&self, room: usize) -> bool {
-        self.queue.len() + self.swallowed < room
+    pub(crate) fn has_capacity(&self, capacity: usize) -> bool {
+        self.queue.len() + self.dropped < capacity
     }
 
     pub(crate) fn due(&self, now: u64) -> bool {
         self.queue.front().is_some_and(|(due, _)| *due <= now)
     }
 
-    pub(crate) fn pop(&mut self, now: u64) -> Option<Parcel> {
-        if self.due(now) { self.queue.pop_front().map(|(_, parcel)| parcel) } else { None }
+    pub(crate) fn pop(&mut self, now: u64) -> Option<Packet> {
+        if self.due(now) { self.queue.pop_front().map(|(_, packet)| packet) } else { None }
     }
 
     /// Returns the number and total size of the resources in flight.
     pub(crate) fn resources(&self) -> (usize, usize) {
-        let sizes = self.queue.iter().filter_map(|(_, parcel)| parcel.resource_bytes());
+        let sizes = self.queue.iter().filter_map(|(_, packet)| packet.resource_bytes());
         sizes.fold((0, 0), |(count, bytes), size| (count + 1, bytes + size))
     }
 
-    pub(crate) fn break_off(&mut self, due: u64, code: i32) {
+    pub(crate) fn reset(&mut self, due: u64, code: i32) {
         self.queue.clear();
-        self.push(due, Parcel::Error(code));
+        self.push(due, Packet::Error(code));
     }
 }
 
@@ -101,7 +101,7 @@ pub(crate) struct Net {
     /// Time until which delivery is delayed, indexed by receiving side.
     pub(crate) stalled_until: [u64; 2],
     /// `true` for a side whose inbound traffic is dropped, on existing and new connections.
-    pub(crate) cut: [bool; 2],
+    pub(crate) partitioned: [bool; 2],
     /// Maximum number of frames in flight per direction.
-    pub(crate) room: usize,
+    pub(crate) capacity: usize,
 }

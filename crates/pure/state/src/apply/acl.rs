@@ -9,14 +9,14 @@ use model::{
     acl::{Policy, Role},
 };
 
-use self::links::Linked;
+use self::links::LinkTarget;
 use super::{tenancy, transaction::Transaction};
 use crate::{
-    AclCommand, AclRefusal, Key, Refusal, Reply, Store, keys::acl_key, refusal::conflict,
+    AclApplyError, AclCommand, ApplyError, Key, Reply, Store, apply_error::conflict, keys::acl_key,
     table::Table,
 };
 
-pub(super) fn apply(tx: &mut Transaction<'_>, command: &AclCommand) -> Result<Reply, Refusal> {
+pub(super) fn apply(tx: &mut Transaction<'_>, command: &AclCommand) -> Result<Reply, ApplyError> {
     match command {
         AclCommand::PolicyPut { policy, create } => policy_put(tx, policy, *create),
         AclCommand::PolicyDelete { tenancy, id } => {
@@ -35,8 +35,8 @@ pub(super) fn apply(tx: &mut Transaction<'_>, command: &AclCommand) -> Result<Re
             role_delete(tx, &acl_key(tenancy, id)).map(|()| Reply::Done)
         }
         AclCommand::TokenPut { token, create } => tokens::put(tx, token, *create),
-        AclCommand::TokenDelete { tenancy, accessor, asked_with } => {
-            tokens::delete(tx, &acl_key(tenancy, accessor), asked_with.as_deref())
+        AclCommand::TokenDelete { tenancy, accessor, caller_fingerprint } => {
+            tokens::delete(tx, &acl_key(tenancy, accessor), caller_fingerprint.as_deref())
         }
         AclCommand::Logout { secret } => tokens::log_out(tx, secret),
         AclCommand::Bootstrap { token, reset } => tokens::bootstrap(tx, token, *reset),
@@ -54,80 +54,90 @@ pub(super) fn apply(tx: &mut Transaction<'_>, command: &AclCommand) -> Result<Re
     }
 }
 
-fn policy_put(tx: &mut Transaction<'_>, policy: &Policy, create: bool) -> Result<Reply, Refusal> {
-    let place = policy.tenancy();
-    tenancy::require_tenancy(tx.store, &place)?;
-    let key = acl_key(&place, &policy.id);
-    let stored = tx.store.acl_policies.get(&key).map(|stored| stored.name.clone());
-    if !create && stored.is_none() {
+fn policy_put(
+    tx: &mut Transaction<'_>,
+    policy: &Policy,
+    create: bool,
+) -> Result<Reply, ApplyError> {
+    let tenancy = policy.tenancy();
+    tenancy::require_tenancy(tx.store, &tenancy)?;
+    let key = acl_key(&tenancy, &policy.id);
+    let current_name =
+        tx.store.acl_policies.get(&key).map(|current_name| current_name.name.clone());
+    if !create && current_name.is_none() {
         return conflict(format!("cannot find policy {}", policy.id));
     }
-    let name = Name { table: |store| &mut store.acl_policy_names, noun: "Policy", stored };
-    take_name(tx, &name, &place, &policy.id, &policy.name)?;
-    tx.put_row(|store| &mut store.acl_policies, key, policy.clone().sealed());
+    let name =
+        NameIndex { table: |store| &mut store.acl_policy_names, type_name: "Policy", current_name };
+    claim_name(tx, &name, &tenancy, &policy.id, &policy.name)?;
+    tx.put_row(|store| &mut store.acl_policies, key, policy.clone().with_hash());
     Ok(Reply::Done)
 }
 
-pub(super) fn policy_delete(tx: &mut Transaction<'_>, key: &Key) -> Result<(), Refusal> {
+pub(super) fn policy_delete(tx: &mut Transaction<'_>, key: &Key) -> Result<(), ApplyError> {
     let removed = tx.remove(|store| &mut store.acl_policies, key);
-    let policy = removed.ok_or(Refusal::Acl(AclRefusal::NotFound))?;
+    let policy = removed.ok_or(ApplyError::Acl(AclApplyError::NotFound))?;
     let name = acl_key(&policy.tenancy(), &policy.name.to_lowercase());
     tx.remove(|store| &mut store.acl_policy_names, &name);
     Ok(())
 }
 
-fn role_put(tx: &mut Transaction<'_>, role: &Role, create: bool) -> Result<Reply, Refusal> {
-    let place = role.tenancy();
-    tenancy::require_tenancy(tx.store, &place)?;
-    let key = acl_key(&place, &role.id);
-    let stored = tx.store.acl_roles.get(&key).map(|stored| stored.name.clone());
-    if !create && stored.is_none() {
+fn role_put(tx: &mut Transaction<'_>, role: &Role, create: bool) -> Result<Reply, ApplyError> {
+    let tenancy = role.tenancy();
+    tenancy::require_tenancy(tx.store, &tenancy)?;
+    let key = acl_key(&tenancy, &role.id);
+    let current_name = tx.store.acl_roles.get(&key).map(|current_name| current_name.name.clone());
+    if !create && current_name.is_none() {
         return conflict(format!("cannot find role {}", role.id));
     }
-    let name = Name { table: |store| &mut store.acl_role_names, noun: "Role", stored };
-    take_name(tx, &name, &place, &role.id, &role.name)?;
+    let name =
+        NameIndex { table: |store| &mut store.acl_role_names, type_name: "Role", current_name };
+    claim_name(tx, &name, &tenancy, &role.id, &role.name)?;
     let mut role = role.clone();
-    role.grants.policies = links::resolve(tx.store, Linked::POLICY, &place, &role.grants.policies)?;
-    tx.put_row(|store| &mut store.acl_roles, key, role.sealed());
+    role.grants.policies =
+        links::resolve(tx.store, LinkTarget::POLICY, &tenancy, &role.grants.policies)?;
+    tx.put_row(|store| &mut store.acl_roles, key, role.with_hash());
     Ok(Reply::Done)
 }
 
-pub(super) fn role_delete(tx: &mut Transaction<'_>, key: &Key) -> Result<(), Refusal> {
+pub(super) fn role_delete(tx: &mut Transaction<'_>, key: &Key) -> Result<(), ApplyError> {
     let removed = tx.remove(|store| &mut store.acl_roles, key);
-    let role = removed.ok_or(Refusal::Acl(AclRefusal::NotFound))?;
+    let role = removed.ok_or(ApplyError::Acl(AclApplyError::NotFound))?;
     let name = acl_key(&role.tenancy(), &role.name.to_lowercase());
     tx.remove(|store| &mut store.acl_role_names, &name);
     Ok(())
 }
 
 /// Assigns `name` to the row `id` and releases its previous name.
-fn take_name(
+fn claim_name(
     tx: &mut Transaction<'_>,
-    kind: &Name,
-    place: &Tenancy,
+    names: &NameIndex,
+    tenancy: &Tenancy,
     id: &Str,
     name: &str,
-) -> Result<(), Refusal> {
-    let key = acl_key(place, &name.to_lowercase());
-    match (kind.table)(tx.store).get(&key) {
+) -> Result<(), ApplyError> {
+    let key = acl_key(tenancy, &name.to_lowercase());
+    match (names.table)(tx.store).get(&key) {
         Some(holder) if **holder == *id => return Ok(()),
         Some(_) => {
-            let noun = kind.noun;
-            return conflict(format!("Invalid {noun}: A {noun} with Name {name:?} already exists"));
+            let type_name = names.type_name;
+            return conflict(format!(
+                "Invalid {type_name}: A {type_name} with Name {name:?} already exists"
+            ));
         }
         None => {}
     }
-    if let Some(old) = &kind.stored {
-        tx.remove(kind.table, &acl_key(place, &old.to_lowercase()));
+    if let Some(old) = &names.current_name {
+        tx.remove(names.table, &acl_key(tenancy, &old.to_lowercase()));
     }
-    tx.put(kind.table, key, id.clone());
+    tx.put(names.table, key, id.clone());
     Ok(())
 }
 
 /// Name-to-ID index of policies or roles.
-struct Name {
+struct NameIndex {
     table: fn(&mut Store) -> &mut Table<Str>,
-    noun: &'static str,
+    type_name: &'static str,
     /// Current name of the row, if it exists.
-    stored: Option<Str>,
+    current_name: Option<Str>,
 }

@@ -19,62 +19,63 @@ use serde::de::DeserializeOwned;
 use super::transaction::Transaction;
 use crate::{
     ArchiveSource, Key, Store,
-    official::{self, Records, Value, kinds},
+    consul_snapshot::{self, Records, Value, kinds},
     restored::{ArchiveError, Restored},
     table::Table,
 };
 
 /// State of a Consul snapshot import in progress.
 #[derive(Default)]
-struct Adoption<'b> {
+struct SnapshotImport<'b> {
     store: Store,
     /// Index of the newest row.
-    last: u64,
-    ca: ca::Parts<'b>,
+    last_index: u64,
+    ca: ca::CaRecords<'b>,
     /// Number of skipped records, by description.
-    left_out: BTreeMap<&'static str, usize>,
-    remarks: Vec<String>,
+    skipped: BTreeMap<&'static str, usize>,
+    warnings: Vec<String>,
 }
 
 /// Imports the `state.bin` of an archive taken at `index`. Uses two passes, so that the catalog, KV
 /// entries and tokens are never buffered in encoded form.
 pub(crate) fn adopt(index: u64, state: &dyn ArchiveSource) -> Result<Restored, ArchiveError> {
-    let mut held: Vec<(u8, Vec<u8>)> = Vec::new();
+    let mut deferred: Vec<(u8, Vec<u8>)> = Vec::new();
     let mut records = Records::open(state)?;
-    let last = records.last_index;
-    let mut adoption = Adoption { last, ..Adoption::default() };
+    let last_index = records.last_index;
+    let mut import = SnapshotImport { last_index, ..SnapshotImport::default() };
     while let Some((kind, encoded)) = records.read_next()? {
         match rank(kind) {
-            0 => adoption.take_encoded(kind, encoded)?,
+            0 => import.import_encoded(kind, encoded)?,
             LAST_RANK => {}
-            _ => held.push((kind, encoded.to_vec())),
+            _ => deferred.push((kind, encoded.to_vec())),
         }
     }
-    held.sort_by_key(|(kind, _)| rank(*kind));
-    for (kind, encoded) in &held {
+    deferred.sort_by_key(|(kind, _)| rank(*kind));
+    for (kind, encoded) in &deferred {
         match *kind {
             kinds::CA_ROOT | kinds::CA_PROVIDER | kinds::CA_CONFIG => {
-                adoption.ca.add(*kind, official::decode(encoded)?);
+                import.ca.add(*kind, consul_snapshot::decode(encoded)?);
             }
-            _ => adoption.take_encoded(*kind, encoded)?,
+            _ => import.import_encoded(*kind, encoded)?,
         }
     }
     let mut records = Records::open(state)?;
     while let Some((kind, encoded)) = records.read_next()? {
         if rank(kind) == LAST_RANK {
-            adoption.take_encoded(kind, encoded)?;
+            import.import_encoded(kind, encoded)?;
         }
     }
-    adoption.take_ca();
-    adoption.store.index = index.max(last);
-    if !adoption.left_out.is_empty() {
-        let counts = adoption.left_out.iter().map(|(what, count)| format!("{count} {what}"));
+    import.import_ca();
+    import.store.index = index.max(last_index);
+    if !import.skipped.is_empty() {
+        let counts =
+            import.skipped.iter().map(|(description, count)| format!("{count} {description}"));
         let counts: Vec<String> = counts.collect();
         let text =
             format!("left out, as this release has no place for them: {}", counts.join(", "));
-        adoption.remark(&text);
+        import.warn(&text);
     }
-    Ok(Restored { store: adoption.store, remarks: adoption.remarks })
+    Ok(Restored { store: import.store, warnings: import.warnings })
 }
 
 /// The rank of records that no other record depends on.
@@ -93,20 +94,20 @@ const fn rank(kind: u8) -> u8 {
     }
 }
 
-impl Adoption<'_> {
-    fn take_encoded(&mut self, kind: u8, encoded: &[u8]) -> Result<(), ArchiveError> {
-        let value = official::decode(encoded)?;
+impl SnapshotImport<'_> {
+    fn import_encoded(&mut self, kind: u8, encoded: &[u8]) -> Result<(), ArchiveError> {
+        let value = consul_snapshot::decode(encoded)?;
         if !self.accepts_text(kind, &value) {
             return Ok(());
         }
-        self.take(kind, &value).map_err(|why| {
+        self.import_record(kind, &value).map_err(|reason| {
             let name = kinds::name(kind);
-            ArchiveError::Damaged(format!("a row of type {name} cannot be read: {why}"))
+            ArchiveError::Damaged(format!("a row of type {name} cannot be read: {reason}"))
         })
     }
 
-    fn take(&mut self, kind: u8, value: &Value<'_>) -> Result<(), String> {
-        let what = match kind {
+    fn import_record(&mut self, kind: u8, value: &Value<'_>) -> Result<(), String> {
+        let description = match kind {
             kinds::REGISTER => return self.register(value),
             kinds::SESSION => return self.session(value),
             kinds::KEY => return self.key(value),
@@ -135,22 +136,22 @@ impl Adoption<'_> {
             64.. => "rows of the Enterprise edition",
             _ => "rows of an unknown type",
         };
-        *self.left_out.entry(what).or_default() += 1;
+        *self.skipped.entry(description).or_default() += 1;
         Ok(())
     }
 
     /// Records a warning as one ASCII line, suitable for an HTTP header.
-    fn remark(&mut self, text: &str) {
+    fn warn(&mut self, text: &str) {
         let line = text.split_whitespace().collect::<Vec<_>>().join(" ");
-        let shown = line.chars().flat_map(|letter| match letter {
-            ' '..='~' => vec![letter],
+        let escaped = line.chars().flat_map(|c| match c {
+            ' '..='~' => vec![c],
             other => other.escape_unicode().collect(),
         });
-        self.remarks.push(shown.collect());
+        self.warnings.push(escaped.collect());
     }
 
     /// Runs `write` in a transaction at index `modify`.
-    fn at<T>(&mut self, modify: u64, write: impl FnOnce(&mut Transaction<'_>) -> T) -> T {
+    fn write_at<T>(&mut self, modify: u64, write: impl FnOnce(&mut Transaction<'_>) -> T) -> T {
         self.store.index = modify.max(1);
         write(&mut Transaction::new(&mut self.store))
     }
@@ -178,7 +179,7 @@ fn fields(value: &Value<'_>) -> Result<serde_json::Value, String> {
 }
 
 /// Restores the original `CreateIndex` of a row that was just written.
-fn keep_creation<V: Indexed>(table: &mut Table<V>, key: &Key, create: u64) {
+fn set_create_index<V: Indexed>(table: &mut Table<V>, key: &Key, create: u64) {
     if let Some(row) = table.rows.get_mut(key) {
         let mut value = V::clone(&row.value);
         value.set_indexes(create, value.indexes().1);

@@ -21,9 +21,9 @@ const BATCH: usize = 16;
 pub(super) fn await_agents(tx: &mut Transaction<'_>, grace: u64) {
     // Discard stale deadlines from an archive that was itself taken during a grace period.
     tx.store.awaited_nodes = Table::new(TableId::AwaitedNodes);
-    let until = tx.store.now.saturating_add(grace);
+    let deadline = tx.store.now.saturating_add(grace);
     for node in nodes_of_absent_agents(tx.store) {
-        tx.put(|store| &mut store.awaited_nodes, node, until);
+        tx.put(|store| &mut store.awaited_nodes, node, deadline);
     }
 }
 
@@ -54,7 +54,7 @@ pub(super) fn force_leave(tx: &mut Transaction<'_>, partition: &str, node: &str)
 }
 
 /// Returns the earliest deadline of an awaited node, in milliseconds on the leader's clock.
-pub fn next_node_end(store: &Store) -> Option<u64> {
+pub fn next_node_deadline(store: &Store) -> Option<u64> {
     store.awaited_nodes.rows.values().map(|row| *row.value).min()
 }
 

@@ -26,9 +26,9 @@ fn put(tx: &mut Transaction<'_>, ca: &CaState) -> Reply {
     let mut ca = ca.clone();
     ca.create_index = stored.as_ref().map_or(index, |stored| stored.create_index);
     for root in &mut ca.roots {
-        let mut earlier = stored.iter().flat_map(|stored| &stored.roots);
-        let earlier = earlier.find(|earlier| earlier.id == root.id);
-        stamp(root, earlier, index);
+        let mut previous = stored.iter().flat_map(|stored| &stored.roots);
+        let previous = previous.find(|previous| previous.id == root.id);
+        stamp(root, previous, index);
     }
     tx.put(|store| &mut store.ca, Key::of(&[]), ca);
     Reply::Bool(true)

@@ -9,12 +9,12 @@ use model::{
 
 use super::{
     checks::{self, is_critical, unknown_service},
-    coordinates, later_indexes, node_ids, session, tenancy,
+    coordinates, derived_indexes, node_ids, session, tenancy,
     transaction::{Transaction, Written},
     virtual_addresses,
 };
 use crate::{
-    Key, Refusal, Reply, Store,
+    ApplyError, Key, Reply, Store,
     keys::{
         IndexKeys, check_key, check_key_of_index, checks_of_instance, destination, index_keys,
         node_key, service_key,
@@ -24,8 +24,8 @@ use crate::{
 pub(super) fn register(
     tx: &mut Transaction<'_>,
     mut registration: Registration,
-) -> Result<Reply, Refusal> {
-    registration.normalise().map_err(|error| Refusal::Registration(error.to_string()))?;
+) -> Result<Reply, ApplyError> {
+    registration.normalise().map_err(|error| ApplyError::Registration(error.to_string()))?;
     let Registration { scope, node, skip_node_update, service, checks } = registration;
     tx.store.require_partition(&scope.partition)?;
     let namespaces = service.iter().map(|service| &service.namespace);
@@ -41,9 +41,9 @@ pub(super) fn register(
         _ => node,
     };
     if is_node_written {
-        refuse_taken_name(tx.store, &scope, &node)?;
+        reject_taken_name(tx.store, &scope, &node)?;
     }
-    refuse_unknown_services(tx.store, &scope, &name, service.as_ref(), &checks)?;
+    reject_unknown_services(tx.store, &scope, &name, service.as_ref(), &checks)?;
     if is_node_written {
         put_or_rename_node(tx, &scope, node);
     }
@@ -57,13 +57,13 @@ pub(super) fn register(
 }
 
 /// Rejects service checks whose instance is neither stored nor part of this registration.
-fn refuse_unknown_services(
+fn reject_unknown_services(
     store: &Store,
     scope: &Scope,
     node: &str,
     new: Option<&NodeService>,
     checks: &[HealthCheck],
-) -> Result<(), Refusal> {
+) -> Result<(), ApplyError> {
     let new = new.map(|service| service_key(scope, node, &service.namespace, &service.id));
     for check in checks.iter().filter(|check| !check.service_id.is_empty()) {
         let key = service_key(scope, node, &check.namespace, &check.service_id);
@@ -76,9 +76,9 @@ fn refuse_unknown_services(
 
 pub(super) fn deregister(
     tx: &mut Transaction<'_>,
-    what: &Deregistration,
-) -> Result<Reply, Refusal> {
-    let Deregistration { scope, node, namespace, service_id, check_id } = what;
+    deregistration: &Deregistration,
+) -> Result<Reply, ApplyError> {
+    let Deregistration { scope, node, namespace, service_id, check_id } = deregistration;
     if !service_id.is_empty() {
         remove_service(tx, scope, node, namespace, service_id);
     } else if !check_id.is_empty() {
@@ -90,7 +90,11 @@ pub(super) fn deregister(
 }
 
 /// Rejects a registration whose node name is held by a live node with another ID.
-pub(super) fn refuse_taken_name(store: &Store, scope: &Scope, node: &Node) -> Result<(), Refusal> {
+pub(super) fn reject_taken_name(
+    store: &Store,
+    scope: &Scope,
+    node: &Node,
+) -> Result<(), ApplyError> {
     let Some(stored) = store.nodes.get(&node_key(scope, &node.node)) else {
         return Ok(());
     };
@@ -111,7 +115,7 @@ pub(super) fn refuse_taken_name(store: &Store, scope: &Scope, node: &Node) -> Re
     if !alive {
         return Ok(());
     }
-    Err(Refusal::NodeNameTaken {
+    Err(ApplyError::NodeNameTaken {
         node: node.node.clone(),
         id: stored.id.clone(),
         address: stored.address.clone(),
@@ -147,7 +151,7 @@ pub(super) fn put_service(
     let Some(Written { before, now: service }) = written else { return };
     let keys = index_keys(scope, node, &service);
     let renamed = before.clone().filter(|before| before.service != service.service);
-    let left = before.clone().filter(|before| {
+    let superseded = before.clone().filter(|before| {
         before.service != service.service || destination(before) != destination(&service)
     });
     if let Some(before) = before {
@@ -156,7 +160,7 @@ pub(super) fn put_service(
         if before.service != service.service || before.tags != service.tags {
             relabel_checks(tx, scope, node, &service);
         }
-        if is_respelled(&before.service, &service.service) {
+        if differs_only_in_case(&before.service, &service.service) {
             // The key is case-insensitive, but listings and exports show the original casing, so
             // their watchers must wake.
             tx.put(|store| &mut store.services_by_name, keys.by_name.clone(), ());
@@ -164,10 +168,10 @@ pub(super) fn put_service(
     }
     put_service_indexes(tx, keys);
     for changed in renamed.iter().chain([&service]) {
-        later_indexes::list_service_name(tx, scope, changed);
+        derived_indexes::index_service_name(tx, scope, changed);
     }
-    if let Some(left) = left {
-        virtual_addresses::free_virtual_addresses_of(tx, scope, &left);
+    if let Some(superseded) = superseded {
+        virtual_addresses::free_instance_addresses(tx, scope, &superseded);
     }
 }
 
@@ -205,7 +209,7 @@ fn remove_service_indexes(tx: &mut Transaction<'_>, old: &IndexKeys, next: Optio
 
 /// Updates the service name and tags that are denormalized into an instance's checks.
 fn relabel_checks(tx: &mut Transaction<'_>, scope: &Scope, node: &str, service: &NodeService) {
-    for key in check_keys_of(tx.store, scope, node, &service.namespace, &service.id) {
+    for key in instance_check_keys(tx.store, scope, node, &service.namespace, &service.id) {
         let Some(check) = tx.store.checks.get(&key) else { continue };
         let mut check = HealthCheck::clone(check);
         check.service_name = service.service.clone();
@@ -220,7 +224,7 @@ pub(super) fn put_check(
     scope: &Scope,
     node: &str,
     check: HealthCheck,
-) -> Result<(), Refusal> {
+) -> Result<(), ApplyError> {
     if let Some(check) = checks::write(tx, scope, node, check)?.filter(|check| is_critical(check)) {
         session::end_sessions_of_check(tx, scope, node, &check);
     }
@@ -244,9 +248,9 @@ pub(super) fn remove_service(
     let key = service_key(scope, node, namespace, id);
     let Some(service) = tx.remove(|store| &mut store.services, &key) else { return };
     remove_service_indexes(tx, &index_keys(scope, node, &service), None);
-    later_indexes::list_service_name(tx, scope, &service);
-    virtual_addresses::free_virtual_addresses_of(tx, scope, &service);
-    for check in check_keys_of(tx.store, scope, node, namespace, id) {
+    derived_indexes::index_service_name(tx, scope, &service);
+    virtual_addresses::free_instance_addresses(tx, scope, &service);
+    for check in instance_check_keys(tx.store, scope, node, namespace, id) {
         remove_check(tx, scope, node, &check);
     }
 }
@@ -267,7 +271,7 @@ pub(super) fn remove_node(tx: &mut Transaction<'_>, scope: &Scope, node: &str) {
     node_ids::index_node_id(tx, scope, removed.as_deref(), None);
 }
 
-fn is_respelled(old: &str, new: &str) -> bool {
+fn differs_only_in_case(old: &str, new: &str) -> bool {
     old != new && old.to_lowercase() == new.to_lowercase()
 }
 
@@ -277,7 +281,7 @@ pub(crate) fn services_on(store: &Store, scope: &Scope, node: &str) -> Vec<Arc<N
 }
 
 /// Returns the keys of an instance's checks, or of the node-level checks if `service_id` is empty.
-pub(crate) fn check_keys_of(
+pub(crate) fn instance_check_keys(
     store: &Store,
     scope: &Scope,
     node: &str,

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use model::{CheckStatus, HealthCheck, Scope, catalog::SERF_HEALTH, tenancy::default_name};
 
 use super::{
-    later_indexes,
+    derived_indexes,
     transaction::{Transaction, Written},
 };
 use crate::{
-    Key, Refusal,
+    ApplyError, Key,
     keys::{check_key, instance_check_key, node_key, service_key},
 };
 
@@ -20,13 +20,13 @@ pub(super) fn write(
     scope: &Scope,
     node: &str,
     mut check: HealthCheck,
-) -> Result<Option<Arc<HealthCheck>>, Refusal> {
+) -> Result<Option<Arc<HealthCheck>>, ApplyError> {
     if check.service_id.is_empty() {
         // Node-level checks are always in the default namespace.
         check.namespace = default_name();
     }
     if &*check.check_id == SERF_HEALTH && !is_critical(&check) {
-        end_wait(tx, scope, node);
+        stop_awaiting(tx, scope, node);
     }
     let key = check_key(scope, node, &check.namespace, &check.check_id);
     if !check.service_id.is_empty() {
@@ -47,7 +47,7 @@ pub(super) fn write(
     if tx.store.checks_by_instance.get(&instance).is_none() {
         tx.put(|store| &mut store.checks_by_instance, instance, ());
     }
-    later_indexes::list_status(tx, scope, node, before.as_deref(), Some(&check));
+    derived_indexes::index_check_status(tx, scope, node, before.as_deref(), Some(&check));
     Ok(Some(check))
 }
 
@@ -60,16 +60,16 @@ pub(super) fn delete(
     let check = tx.remove(|store| &mut store.checks, key)?;
     let instance = instance_check_key(scope, node, &check);
     tx.remove(|store| &mut store.checks_by_instance, &instance);
-    later_indexes::list_status(tx, scope, node, Some(&check), None);
+    derived_indexes::index_check_status(tx, scope, node, Some(&check), None);
     if &*check.check_id == SERF_HEALTH {
-        end_wait(tx, scope, node);
+        stop_awaiting(tx, scope, node);
     }
     Some(check)
 }
 
 /// Ends a restored node's grace period, because its agent rejoined or its `serfHealth` check was
 /// removed.
-fn end_wait(tx: &mut Transaction<'_>, scope: &Scope, node: &str) {
+fn stop_awaiting(tx: &mut Transaction<'_>, scope: &Scope, node: &str) {
     tx.remove(|store| &mut store.awaited_nodes, &node_key(scope, node));
 }
 
@@ -77,6 +77,6 @@ pub(super) fn is_critical(check: &HealthCheck) -> bool {
     &*check.status == CheckStatus::Critical.as_str()
 }
 
-pub(super) fn unknown_service(check: &HealthCheck) -> Refusal {
-    Refusal::UnknownService { service: check.service_id.clone(), check: check.check_id.clone() }
+pub(super) fn unknown_service(check: &HealthCheck) -> ApplyError {
+    ApplyError::UnknownService { service: check.service_id.clone(), check: check.check_id.clone() }
 }

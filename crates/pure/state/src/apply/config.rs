@@ -3,16 +3,16 @@
 use model::{ConfigEntry, Str, Tenancy};
 
 use super::{config_rows, service_exports, transaction::Transaction};
-use crate::{Refusal, Reply};
+use crate::{ApplyError, Reply};
 
 pub(super) fn put(
     tx: &mut Transaction<'_>,
     tenancy: &Tenancy,
     entry: &ConfigEntry,
     cas: Option<u64>,
-) -> Result<Reply, Refusal> {
+) -> Result<Reply, ApplyError> {
     let reply = config_rows::write(tx, tenancy, entry, cas)?;
-    service_exports::hand_over_exports(tx, tenancy, entry.kind())?;
+    service_exports::reconcile_after_config_change(tx, tenancy, entry.kind())?;
     Ok(reply)
 }
 
@@ -22,8 +22,8 @@ pub(super) fn delete(
     kind: &str,
     name: &Str,
     cas: Option<u64>,
-) -> Result<Reply, Refusal> {
+) -> Result<Reply, ApplyError> {
     let reply = config_rows::remove(tx, tenancy, kind, name, cas)?;
-    service_exports::hand_over_exports(tx, tenancy, kind)?;
+    service_exports::reconcile_after_config_change(tx, tenancy, kind)?;
     Ok(reply)
 }

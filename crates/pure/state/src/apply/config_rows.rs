@@ -6,40 +6,40 @@ use std::sync::Arc;
 use model::{ConfigEntry, Indexed, Str, Tenancy, mesh::config_graph};
 
 use super::{
-    config_law, tenancy,
-    transaction::{Transaction, Written, cas_holds},
+    config_validation, tenancy,
+    transaction::{Transaction, Written, cas_matches},
     virtual_address_sync,
 };
-use crate::{Key, Refusal, Reply, apply_version::GATEWAYS, keys::config_key};
+use crate::{ApplyError, Key, Reply, apply_version::GATEWAYS, keys::config_key};
 
 pub(super) fn write(
     tx: &mut Transaction<'_>,
     tenancy: &Tenancy,
     entry: &ConfigEntry,
     cas: Option<u64>,
-) -> Result<Reply, Refusal> {
+) -> Result<Reply, ApplyError> {
     tenancy::require_tenancy(tx.store, tenancy)?;
     let mut entry = entry.clone();
     entry.set_tenancy(tenancy);
     let key = config_key(tenancy, entry.kind(), entry.name());
     let stored = tx.store.config.get(&key);
     if let Some(stored) = stored {
-        entry.keep_status_of(stored);
+        entry.copy_status_from(stored);
     }
     // As in Consul, this precedes the CAS check, so that a retry after a lost reply succeeds.
     if stored.is_some_and(|stored| stored.same_content(&entry)) {
         return Ok(Reply::Bool(true));
     }
-    if !cas_holds(cas, stored.map(|stored| stored.indexes().1)) {
+    if !cas_matches(cas, stored.map(|stored| stored.indexes().1)) {
         return Ok(Reply::Bool(false));
     }
     let before = tx.store.config.clone();
     let (kind, name) = (entry.kind(), entry.name().clone());
     let written = put_row(tx, &key, entry);
-    config_law::check_config_change(tx.store, &before, tenancy, kind, &name)?;
+    config_validation::check_config_change(tx.store, &before, tenancy, kind, &name)?;
     if let Some(Written { before, now }) = written {
-        virtual_address_sync::follow_entry(tx, before.as_deref(), Some(&now));
-        settle_gateways_after(tx, &now);
+        virtual_address_sync::on_config_change(tx, before.as_deref(), Some(&now));
+        reconcile_gateways_after(tx, &now);
     }
     Ok(Reply::Bool(true))
 }
@@ -52,7 +52,7 @@ fn put_row(
 ) -> Option<Written<ConfigEntry>> {
     tx.store.config_index.refresh(&tx.store.config);
     let written = tx.put_row(|store| &mut store.config, key.clone(), entry);
-    tx.store.config_index.follow(&tx.store.config, key);
+    tx.store.config_index.update(&tx.store.config, key);
     written
 }
 
@@ -60,26 +60,27 @@ fn put_row(
 pub(super) fn remove_row(tx: &mut Transaction<'_>, key: &Key) -> Option<Arc<ConfigEntry>> {
     tx.store.config_index.refresh(&tx.store.config);
     let removed = tx.remove(|store| &mut store.config, key);
-    tx.store.config_index.follow(&tx.store.config, key);
+    tx.store.config_index.update(&tx.store.config, key);
     removed
 }
 
-fn settle_gateways_after(tx: &mut Transaction<'_>, changed: &ConfigEntry) {
-    if config_graph::reaches_gateway_route(changed, &config_law::config_view(tx.store)) {
-        settle_gateways(tx);
+fn reconcile_gateways_after(tx: &mut Transaction<'_>, changed: &ConfigEntry) {
+    if config_graph::reaches_gateway_route(changed, &config_validation::config_view(tx.store)) {
+        reconcile_gateways(tx);
     }
 }
 
 /// Updates the status of API gateways and their routes after a change to an entry that
 /// [affects](ConfigEntry::concerns_gateways) them.
-pub(super) fn settle_gateways(tx: &mut Transaction<'_>) {
+pub(super) fn reconcile_gateways(tx: &mut Transaction<'_>) {
     if tx.store.apply_version < GATEWAYS {
         return;
     }
-    let settled = config_graph::settle(&config_law::config_view(tx.store), tx.now());
-    for entry in settled {
-        let place = entry.tenancy();
-        let (partition, namespace) = (place.partition().clone(), place.namespace().clone());
+    let updated =
+        config_graph::reconcile_gateway_status(&config_validation::config_view(tx.store), tx.now());
+    for entry in updated {
+        let tenancy = entry.tenancy();
+        let (partition, namespace) = (tenancy.partition().clone(), tenancy.namespace().clone());
         let tenancy = Tenancy { partition, namespace };
         let key = config_key(&tenancy, entry.kind(), entry.name());
         put_row(tx, &key, entry);
@@ -92,17 +93,17 @@ pub(super) fn remove(
     kind: &str,
     name: &Str,
     cas: Option<u64>,
-) -> Result<Reply, Refusal> {
+) -> Result<Reply, ApplyError> {
     let key = config_key(tenancy, kind, name);
     let stored = tx.store.config.get(&key).map(|stored| stored.indexes().1);
-    if stored.is_some() && !cas_holds(cas, stored) {
+    if stored.is_some() && !cas_matches(cas, stored) {
         return Ok(Reply::Bool(false));
     }
     let before = tx.store.config.clone();
     if let Some(removed) = remove_row(tx, &key) {
-        config_law::check_config_change(tx.store, &before, tenancy, kind, name)?;
-        virtual_address_sync::follow_entry(tx, Some(&removed), None);
-        settle_gateways_after(tx, &removed);
+        config_validation::check_config_change(tx.store, &before, tenancy, kind, name)?;
+        virtual_address_sync::on_config_change(tx, Some(&removed), None);
+        reconcile_gateways_after(tx, &removed);
     }
     Ok(Reply::Bool(true))
 }

@@ -29,8 +29,8 @@ pub(super) fn put_coordinate(tx: &mut Transaction<'_>, row: NodeCoordinate) {
 }
 
 pub(super) fn remove_coordinates(tx: &mut Transaction<'_>, scope: &Scope, node: &str) {
-    let of_node = coordinate_key(scope, node, None);
-    let rows: Vec<Key> = tx.store.coordinates.range(&of_node).map(|(key, _)| key.clone()).collect();
+    let prefix = coordinate_key(scope, node, None);
+    let rows: Vec<Key> = tx.store.coordinates.range(&prefix).map(|(key, _)| key.clone()).collect();
     for key in &rows {
         tx.remove(|store| &mut store.coordinates, key);
     }

@@ -9,7 +9,7 @@ use model::{
 
 use super::{catalog, import_budget, peering, transaction::Transaction};
 use crate::{
-    ImportedService, Key, Refusal, Reply, Store,
+    ApplyError, ImportedService, Key, Reply, Store,
     import_state::ImportState,
     keys::{instance_key, name_prefix, node_key},
 };
@@ -21,13 +21,13 @@ pub(super) fn begin(
     tx: &mut Transaction<'_>,
     id: &Str,
     peer_id: Option<&Str>,
-) -> Result<Reply, Refusal> {
+) -> Result<Reply, ApplyError> {
     let peering = peering::by_id(tx.store, id)?.peering;
     if !peering.state.is_live() {
-        return Err(Refusal::MarkedForDeletion);
+        return Err(ApplyError::MarkedForDeletion);
     }
     if peer_id.is_some_and(|peer_id| *peer_id != peering.peer_id) {
-        return Err(Refusal::StaleEpoch);
+        return Err(ApplyError::StaleEpoch);
     }
     let (epoch, bytes) = (tx.index(), import_budget::imported_bytes(tx.store, id));
     tx.put(|store| &mut store.imports, Key::of(&[id]), ImportState { epoch, bytes });
@@ -39,11 +39,11 @@ pub(super) fn replace_imported(
     id: &Str,
     epoch: u64,
     services: &[ImportedService],
-) -> Result<Reply, Refusal> {
-    let peering = peering::importing(tx.store, id, epoch)?.peering;
+) -> Result<Reply, ApplyError> {
+    let peering = peering::require_epoch(tx.store, id, epoch)?.peering;
     let scope = Scope::peer(&peering.partition, &peering.name);
     for service in services {
-        import_budget::book_import(tx, id, service)?;
+        import_budget::charge_service(tx, id, service)?;
         replace_service(tx, &scope, &peering.name, service)?;
     }
     Ok(Reply::Done)
@@ -54,19 +54,19 @@ pub(super) fn retain_imported(
     id: &Str,
     epoch: u64,
     services: &[QualifiedName],
-) -> Result<Reply, Refusal> {
-    let peering = peering::importing(tx.store, id, epoch)?.peering;
+) -> Result<Reply, ApplyError> {
+    let peering = peering::require_epoch(tx.store, id, epoch)?.peering;
     let scope = Scope::peer(&peering.partition, &peering.name);
     let list: ServiceList = services.iter().collect();
     let stored = tx.store.imported_names(&peering.partition, &peering.name);
     for QualifiedName { namespace, name } in stored {
-        if list.keeps(&namespace, &name) {
+        if list.retains(&namespace, &name) {
             continue;
         }
         for instance in stored_instances(tx.store, &name_prefix(&scope, &namespace, &name)) {
             remove_instance(tx, &scope, &instance);
         }
-        import_budget::unbook_import(tx, id, &namespace, &name);
+        import_budget::release_service(tx, id, &namespace, &name);
     }
     Ok(Reply::Done)
 }
@@ -78,17 +78,17 @@ fn replace_service(
     scope: &Scope,
     peer_name: &Str,
     service: &ImportedService,
-) -> Result<(), Refusal> {
+) -> Result<(), ApplyError> {
     for instance in &service.instances {
         put_imported(tx, scope, peer_name, service, instance)?;
     }
-    remove_lost_node_checks(tx, scope, service);
+    remove_stale_node_checks(tx, scope, service);
     let written: BTreeSet<(String, String)> = service
         .instances
         .iter()
         .map(|instance| (instance.node.node.to_lowercase(), instance.service.id.to_lowercase()))
         .collect();
-    for stored in spoken_of(tx.store, scope, service) {
+    for stored in instances_in_range(tx.store, scope, service) {
         if !written.contains(&(stored.node.clone(), stored.id.clone())) {
             remove_instance(tx, scope, &stored);
         }
@@ -98,15 +98,15 @@ fn replace_service(
 
 /// Removes node-level checks that the peer no longer sends. They accompany every instance on the
 /// node, so absence means deletion.
-fn remove_lost_node_checks(tx: &mut Transaction<'_>, scope: &Scope, service: &ImportedService) {
+fn remove_stale_node_checks(tx: &mut Transaction<'_>, scope: &Scope, service: &ImportedService) {
     let mut sent: BTreeMap<&Str, BTreeSet<String>> = BTreeMap::new();
     for instance in &service.instances {
         let checks = sent.entry(&instance.node.node).or_default();
-        let of_node = instance.checks.iter().filter(|check| check.service_id.is_empty());
-        checks.extend(of_node.map(|check| check.check_id.to_lowercase()));
+        let node_checks = instance.checks.iter().filter(|check| check.service_id.is_empty());
+        checks.extend(node_checks.map(|check| check.check_id.to_lowercase()));
     }
     for (node, checks) in sent {
-        for stored in catalog::check_keys_of(tx.store, scope, node, DEFAULT, "") {
+        for stored in catalog::instance_check_keys(tx.store, scope, node, DEFAULT, "") {
             if stored.parts().last().is_none_or(|id| !checks.contains(id.as_str())) {
                 catalog::remove_check(tx, scope, node, &stored);
             }
@@ -120,7 +120,7 @@ fn put_imported(
     peer_name: &Str,
     service: &ImportedService,
     instance: &CheckServiceNode,
-) -> Result<(), Refusal> {
+) -> Result<(), ApplyError> {
     let mut node = model::Node::clone(&instance.node);
     node.partition = scope.partition.clone();
     node.peer_name = peer_name.clone();
@@ -146,9 +146,9 @@ fn put_imported(
         check.peer_name = peer_name.clone();
         checks.insert(check.check_id.to_lowercase(), check);
     }
-    for stored in catalog::check_keys_of(tx.store, scope, &name, &service.namespace, &id) {
-        let gone = stored.parts().last().is_none_or(|id| !checks.contains_key(id.as_str()));
-        if gone {
+    for stored in catalog::instance_check_keys(tx.store, scope, &name, &service.namespace, &id) {
+        let is_stale = stored.parts().last().is_none_or(|id| !checks.contains_key(id.as_str()));
+        if is_stale {
             catalog::remove_check(tx, scope, &name, &stored);
         }
     }
@@ -166,7 +166,11 @@ fn remove_instance(tx: &mut Transaction<'_>, scope: &Scope, instance: &StoredIns
 
 /// Returns the stored instances in the range that `service` covers. Scans only that range, which
 /// may be a small part of a large service.
-fn spoken_of(store: &Store, scope: &Scope, service: &ImportedService) -> Vec<StoredInstance> {
+fn instances_in_range(
+    store: &Store,
+    scope: &Scope,
+    service: &ImportedService,
+) -> Vec<StoredInstance> {
     let ImportedService { namespace, name, from, until, .. } = service;
     let prefix = name_prefix(scope, namespace, name);
     let bound = |(node, id): &(Str, Str)| instance_key(scope, namespace, name, node, id);
@@ -175,13 +179,13 @@ fn spoken_of(store: &Store, scope: &Scope, service: &ImportedService) -> Vec<Sto
     let rows = store.services_by_name.range_from(&prefix, from);
     rows.map(|(key, _)| key)
         .take_while(|key| until.as_ref().is_none_or(|until| *key < until))
-        .filter_map(StoredInstance::of)
+        .filter_map(StoredInstance::from_key)
         .collect()
 }
 
 fn stored_instances(store: &Store, prefix: &Key) -> Vec<StoredInstance> {
     let rows = store.services_by_name.range(prefix);
-    rows.filter_map(|(key, _)| StoredInstance::of(key)).collect()
+    rows.filter_map(|(key, _)| StoredInstance::from_key(key)).collect()
 }
 
 /// Identity of an instance as stored in index keys. The node and ID are lowercase.
@@ -192,7 +196,7 @@ struct StoredInstance {
 }
 
 impl StoredInstance {
-    fn of(key: &Key) -> Option<Self> {
+    fn from_key(key: &Key) -> Option<Self> {
         let [_, _, namespace, _, node, id] = key.parts_exact::<6>()?;
         Some(Self { namespace, node, id })
     }

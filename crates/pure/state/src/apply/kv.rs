@@ -6,10 +6,10 @@ use model::{KvEntry, Str, Tenancy};
 
 use super::{
     tenancy,
-    transaction::{Transaction, Written, cas_holds},
+    transaction::{Transaction, Written, cas_matches},
 };
 use crate::{
-    Key, Refusal, Reply, Store, TableId, Touched,
+    ApplyError, Key, Reply, Store, TableId, Touched,
     apply_version::ONE_TOMBSTONE,
     keys::{kv_key, kv_prefix, lock_key, session_key},
 };
@@ -18,11 +18,11 @@ pub(super) fn put(
     tx: &mut Transaction<'_>,
     entry: &KvEntry,
     cas: Option<u64>,
-) -> Result<Reply, Refusal> {
+) -> Result<Reply, ApplyError> {
     let tenancy = entry.tenancy();
     tenancy::require_tenancy(tx.store, &tenancy)?;
     let stored = tx.store.kv.get(&kv_key(&tenancy, &entry.key));
-    if !cas_holds(cas, stored.map(|row| row.modify_index)) {
+    if !cas_matches(cas, stored.map(|row| row.modify_index)) {
         return Ok(Reply::Bool(false));
     }
     // A plain write preserves the lock.
@@ -34,18 +34,18 @@ pub(super) fn put(
 
 /// Writes a key and locks it for the entry's session. Replies `Bool(false)` if another session
 /// holds the lock or a lock delay is in effect.
-pub(super) fn acquire(tx: &mut Transaction<'_>, entry: &KvEntry) -> Result<Reply, Refusal> {
+pub(super) fn acquire(tx: &mut Transaction<'_>, entry: &KvEntry) -> Result<Reply, ApplyError> {
     let tenancy = entry.tenancy();
     tenancy::require_tenancy(tx.store, &tenancy)?;
     if entry.session.is_empty() {
-        return Err(Refusal::MissingSession);
+        return Err(ApplyError::MissingSession);
     }
     let key = kv_key(&tenancy, &entry.key);
     if is_delayed(tx.store, &key) {
         return Ok(Reply::Bool(false));
     }
     let session = tx.store.sessions.get(&session_key(&tenancy, &entry.session));
-    let session = session.ok_or_else(|| Refusal::UnknownSession(entry.session.clone()))?;
+    let session = session.ok_or_else(|| ApplyError::UnknownSession(entry.session.clone()))?;
     let id = session.id.clone();
     let stored = tx.store.kv.get(&key);
     let lock_index = match stored {
@@ -53,18 +53,18 @@ pub(super) fn acquire(tx: &mut Transaction<'_>, entry: &KvEntry) -> Result<Reply
         Some(row) if !row.session.is_empty() => return Ok(Reply::Bool(false)),
         stored => stored.map_or(0, |row| row.lock_index) + 1,
     };
-    tx.store.lock_delays.forget(&key);
+    tx.store.lock_delays.remove_untracked(&key);
     put_entry(tx, KvEntry { lock_index, session: id, ..entry.clone() });
     Ok(Reply::Bool(true))
 }
 
 /// Writes a key and unlocks it. Replies `Bool(false)` if the entry's session does not hold the
 /// lock.
-pub(super) fn release(tx: &mut Transaction<'_>, entry: &KvEntry) -> Result<Reply, Refusal> {
+pub(super) fn release(tx: &mut Transaction<'_>, entry: &KvEntry) -> Result<Reply, ApplyError> {
     let tenancy = entry.tenancy();
     tenancy::require_tenancy(tx.store, &tenancy)?;
     if entry.session.is_empty() {
-        return Err(Refusal::MissingSession);
+        return Err(ApplyError::MissingSession);
     }
     let stored = tx.store.kv.get(&kv_key(&tenancy, &entry.key));
     let held = stored.filter(|row| row.session.eq_ignore_ascii_case(&entry.session));
@@ -81,14 +81,14 @@ pub(super) fn delete(
     key: &Str,
     cas: Option<u64>,
     recurse: bool,
-) -> Result<Reply, Refusal> {
+) -> Result<Reply, ApplyError> {
     if recurse {
         remove_entries(tx, &kv_prefix(tenancy, key));
         return Ok(Reply::Bool(true));
     }
     let key = kv_key(tenancy, key);
     let stored = tx.store.kv.get(&key).map(|row| row.modify_index);
-    if cas.is_some() && stored.is_some() && !cas_holds(cas, stored) {
+    if cas.is_some() && stored.is_some() && !cas_matches(cas, stored) {
         return Ok(Reply::Bool(false));
     }
     remove_entry(tx, &key);
@@ -110,7 +110,7 @@ pub(super) fn put_entry(tx: &mut Transaction<'_>, entry: KvEntry) {
         return;
     }
     if let Some(old) = old {
-        tx.store.locks.forget(&old);
+        tx.store.locks.remove_untracked(&old);
     }
     if let Some(new) = new {
         tx.store.locks.put(tx.store.index, new, ());
@@ -120,7 +120,7 @@ pub(super) fn put_entry(tx: &mut Transaction<'_>, entry: KvEntry) {
 pub(super) fn remove_entry(tx: &mut Transaction<'_>, key: &Key) -> Option<Arc<KvEntry>> {
     let removed = tx.remove(|store| &mut store.kv, key)?;
     if let Some(lock) = lock_key(&removed) {
-        tx.store.locks.forget(&lock);
+        tx.store.locks.remove_untracked(&lock);
     }
     Some(removed)
 }
@@ -134,7 +134,7 @@ fn remove_entries(tx: &mut Transaction<'_>, prefix: &Key) {
     if !tx.store.locks.rows.is_empty() {
         let locked: Vec<Key> =
             tx.store.kv.range(prefix).filter_map(|(_, row)| lock_key(&row.value)).collect();
-        locked.iter().for_each(|lock| tx.store.locks.forget(lock));
+        locked.iter().for_each(|lock| tx.store.locks.remove_untracked(lock));
     }
     let index = tx.index();
     let keys = tx.store.kv.remove_below(index, prefix);

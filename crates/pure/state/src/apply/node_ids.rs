@@ -47,9 +47,9 @@ pub fn other_nodes_with_id(store: &Store, scope: &Scope, node: &Node) -> Vec<Arc
     if node_id_key(scope, &node.id, &node.node).is_none() {
         return Vec::new();
     }
-    let (prefix, own) = (node_id_prefix(scope, &node.id), node_key(scope, &node.node));
+    let (prefix, own_key) = (node_id_prefix(scope, &node.id), node_key(scope, &node.node));
     let keys = store.nodes_by_id.range(&prefix).filter_map(|(key, _)| node_of_id_index(key));
-    keys.filter(|key| *key != own).filter_map(|key| store.nodes.get(&key).cloned()).collect()
+    keys.filter(|key| *key != own_key).filter_map(|key| store.nodes.get(&key).cloned()).collect()
 }
 
 /// Returns the nodes that `node` replaces: those with its ID, unless its name already has that ID.

@@ -5,31 +5,35 @@ use model::{
     peering::{Peering, PeeringSecrets, RemoteInfo, StoredPeering, TrustBundle},
 };
 
-use super::{catalog, farewell, import_budget, transaction::Transaction};
+use super::{catalog, import_budget, peering_tombstones, transaction::Transaction};
 use crate::{
-    Key, Refusal, Reply, Store,
-    apply_version::FAREWELLS,
+    ApplyError, Key, Reply, Store,
+    apply_version::PEERING_TOMBSTONES,
     keys::{peering_key, scope_prefix},
 };
 
 /// Maximum number of nodes removed by one cleanup command.
 const CLEANUP_NODES: usize = 128;
 
-pub(super) fn by_id(store: &Store, id: &Str) -> Result<StoredPeering, Refusal> {
+pub(super) fn by_id(store: &Store, id: &Str) -> Result<StoredPeering, ApplyError> {
     store
         .peerings_by_id
         .get(&Key::of(&[id]))
         .and_then(|key| store.peerings.get(key))
         .map(|row| StoredPeering::clone(row))
-        .ok_or_else(|| Refusal::UnknownPeering(id.clone()))
+        .ok_or_else(|| ApplyError::UnknownPeering(id.clone()))
 }
 
 /// Returns the peering if it is live and `epoch` is its current import epoch.
-pub(super) fn importing(store: &Store, id: &Str, epoch: u64) -> Result<StoredPeering, Refusal> {
+pub(super) fn require_epoch(
+    store: &Store,
+    id: &Str,
+    epoch: u64,
+) -> Result<StoredPeering, ApplyError> {
     let peering = by_id(store, id)?;
     let current = store.imports.get(&Key::of(&[id])).map(|import| import.epoch);
     if current != Some(epoch) || !peering.peering.state.is_live() {
-        return Err(Refusal::StaleEpoch);
+        return Err(ApplyError::StaleEpoch);
     }
     Ok(peering)
 }
@@ -57,14 +61,14 @@ pub(super) fn generate(
     tx: &mut Transaction<'_>,
     row: &StoredPeering,
     establishment: &Secret<String>,
-) -> Result<Reply, Refusal> {
+) -> Result<Reply, ApplyError> {
     tx.store.require_partition(&row.peering.partition)?;
     may_generate(tx.store, &row.peering.partition, &row.peering.name)?;
     let key = peering_key(&row.peering.partition, &row.peering.name);
     let id = match tx.store.peerings.get(&key).cloned() {
         Some(stored) if stored.peering.state.is_live() => stored.peering.id.clone(),
         ended => {
-            forget_ended(tx, ended.as_deref());
+            remove_terminated(tx, ended.as_deref());
             put_peering(tx, row.clone());
             row.peering.id.clone()
         }
@@ -80,11 +84,11 @@ pub(super) fn exchange(
     id: &Str,
     establishment: &Secret<String>,
     pending: &Secret<String>,
-) -> Result<Reply, Refusal> {
+) -> Result<Reply, ApplyError> {
     let mut secrets = secrets(tx.store, id);
-    let known = secrets.establishment.take().is_some_and(|stored| stored.matches(establishment));
-    if !known || establishment.expose().is_empty() {
-        return Err(Refusal::EstablishmentSecret);
+    let is_valid = secrets.establishment.take().is_some_and(|stored| stored.matches(establishment));
+    if !is_valid || establishment.expose().is_empty() {
+        return Err(ApplyError::EstablishmentSecret);
     }
     secrets.pending = Some(pending.clone());
     tx.put(|store| &mut store.secrets, Key::of(&[id]), secrets);
@@ -96,14 +100,14 @@ pub(super) fn promote(
     id: &Str,
     pending: &Secret<String>,
     remote: &RemoteInfo,
-) -> Result<Reply, Refusal> {
+) -> Result<Reply, ApplyError> {
     let mut row = by_id(tx.store, id)?;
     if !row.peering.state.is_live() {
-        return Err(Refusal::MarkedForDeletion);
+        return Err(ApplyError::MarkedForDeletion);
     }
     let mut secrets = secrets(tx.store, id);
     if !secrets.pending.take().is_some_and(|stored| stored.matches(pending)) {
-        return Err(Refusal::StreamSecret);
+        return Err(ApplyError::StreamSecret);
     }
     secrets.active = Some(pending.clone());
     tx.put(|store| &mut store.secrets, Key::of(&[id]), secrets);
@@ -116,7 +120,7 @@ pub(super) fn establish(
     tx: &mut Transaction<'_>,
     row: &StoredPeering,
     active: &Secret<String>,
-) -> Result<Reply, Refusal> {
+) -> Result<Reply, ApplyError> {
     tx.store.require_partition(&row.peering.partition)?;
     may_establish(tx.store, &row.peering.partition, &row.peering.name)?;
     let mut next = row.clone();
@@ -124,7 +128,7 @@ pub(super) fn establish(
     let key = peering_key(&row.peering.partition, &row.peering.name);
     let stored = tx.store.peerings.get(&key).cloned();
     if stored.as_ref().is_some_and(|stored| !stored.is_dialer()) {
-        forget_ended(tx, stored.as_deref());
+        remove_terminated(tx, stored.as_deref());
     } else if let Some(stored) = stored {
         next.peering.id = stored.peering.id.clone();
         if stored.peering.peer_id != next.peering.peer_id {
@@ -140,16 +144,16 @@ pub(super) fn establish(
     put_peering(tx, next);
     let secrets = PeeringSecrets { active: Some(active.clone()), ..PeeringSecrets::default() };
     tx.put(|store| &mut store.secrets, Key::of(&[&id]), secrets);
-    farewell::forget_farewells_to(tx, &row.peering.peer_id);
+    peering_tombstones::remove_for_peer(tx, &row.peering.peer_id);
     Ok(Reply::Done)
 }
 
 /// Removes a terminated peering so that its name can be reused.
-fn forget_ended(tx: &mut Transaction<'_>, row: Option<&StoredPeering>) {
+fn remove_terminated(tx: &mut Transaction<'_>, row: Option<&StoredPeering>) {
     let Some(row) = row else { return };
-    farewell::leave_farewell(tx, row);
-    forget_stream(tx, &row.peering.id);
-    import_budget::unbook_imports(tx, &row.peering.id);
+    peering_tombstones::create(tx, row);
+    revoke_stream(tx, &row.peering.id);
+    import_budget::release_peering(tx, &row.peering.id);
     let key = peering_key(&row.peering.partition, &row.peering.name);
     tx.remove(|store| &mut store.trust_bundles, &key);
     tx.remove(|store| &mut store.peerings, &key);
@@ -166,7 +170,7 @@ pub(super) fn delete(tx: &mut Transaction<'_>, partition: &str, name: &str) -> R
     if stored.peering.state == PeeringState::Deleting {
         return Reply::Bool(true);
     }
-    farewell::leave_farewell(tx, &stored);
+    peering_tombstones::create(tx, &stored);
     let row = StoredPeering {
         peering: Peering {
             state: PeeringState::Deleting,
@@ -180,7 +184,7 @@ pub(super) fn delete(tx: &mut Transaction<'_>, partition: &str, name: &str) -> R
         manual_addresses: stored.manual_addresses.clone(),
         live: None,
     };
-    forget_stream(tx, &row.peering.id);
+    revoke_stream(tx, &row.peering.id);
     put_peering(tx, row);
     Reply::Bool(true)
 }
@@ -188,7 +192,7 @@ pub(super) fn delete(tx: &mut Transaction<'_>, partition: &str, name: &str) -> R
 /// Handles the peer's deletion of the peering. If it was already deleted locally, drops the
 /// tombstone. A `DELETING` row keeps its state; as `TERMINATED` it would have to be deleted again.
 pub(super) fn terminate(tx: &mut Transaction<'_>, id: &Str, epoch: Option<u64>) -> Reply {
-    if epoch.is_none() && farewell::forget_farewell(tx, id) {
+    if epoch.is_none() && peering_tombstones::remove(tx, id) {
         return Reply::Bool(true);
     }
     let Ok(mut row) = by_id(tx.store, id) else { return Reply::Bool(false) };
@@ -196,14 +200,14 @@ pub(super) fn terminate(tx: &mut Transaction<'_>, id: &Str, epoch: Option<u64>) 
     if !row.peering.state.is_live() || (epoch.is_some() && epoch != current) {
         return Reply::Bool(false);
     }
-    forget_stream(tx, id);
+    revoke_stream(tx, id);
     row.peering.state = PeeringState::Terminated;
     put_peering(tx, row);
     Reply::Bool(true)
 }
 
 /// Removes the secrets and import epoch, so that no stream can open or import.
-fn forget_stream(tx: &mut Transaction<'_>, id: &Str) {
+fn revoke_stream(tx: &mut Transaction<'_>, id: &Str) {
     tx.remove(|store| &mut store.secrets, &Key::of(&[id]));
     tx.remove(|store| &mut store.imports, &Key::of(&[id]));
 }
@@ -216,7 +220,7 @@ pub(super) fn cleanup(tx: &mut Transaction<'_>, id: &Str) -> Reply {
     }
     // Release the budget first: a dialer may reconnect before the last step, and must be charged
     // only for its new stream.
-    import_budget::unbook_imports(tx, id);
+    import_budget::release_peering(tx, id);
     let scope = Scope::peer(&peering.partition, &peering.name);
     let prefix = scope_prefix(&scope);
     let nodes: Vec<String> = tx
@@ -237,7 +241,7 @@ pub(super) fn cleanup(tx: &mut Transaction<'_>, id: &Str) -> Reply {
     if peering.state == PeeringState::Deleting {
         tx.remove(|store| &mut store.peerings, &key);
         tx.remove(|store| &mut store.peerings_by_id, &Key::of(&[id]));
-    } else if keeps_roots_of_ended(tx.store, &row) {
+    } else if has_leftover_roots(tx.store, &row) {
         let mut row = row;
         row.peering.peer_ca_pems.clear();
         put_peering(tx, row);
@@ -250,8 +254,8 @@ pub(super) fn trust_bundle_put(
     id: &Str,
     epoch: u64,
     bundle: &TrustBundle,
-) -> Result<Reply, Refusal> {
-    let mut row = importing(tx.store, id, epoch)?;
+) -> Result<Reply, ApplyError> {
+    let mut row = require_epoch(tx.store, id, epoch)?;
     let key = peering_key(&row.peering.partition, &row.peering.name);
     let mut next = bundle.clone();
     next.peer_name = row.peering.name.clone();
@@ -273,10 +277,10 @@ pub(super) fn put_addresses(
     id: &Str,
     epoch: u64,
     addresses: &[Str],
-) -> Result<Reply, Refusal> {
-    let mut row = importing(tx.store, id, epoch)?;
+) -> Result<Reply, ApplyError> {
+    let mut row = require_epoch(tx.store, id, epoch)?;
     if !row.is_dialer() {
-        return Err(Refusal::IsAcceptor(row.peering.name));
+        return Err(ApplyError::IsAcceptor(row.peering.name));
     }
     if addresses.is_empty() || row.peering.peer_server_addresses == addresses {
         return Ok(Reply::Done);
@@ -287,13 +291,13 @@ pub(super) fn put_addresses(
 }
 
 /// Checks that a token can be generated for this peering name.
-fn may_generate(store: &Store, partition: &str, name: &str) -> Result<(), Refusal> {
+fn may_generate(store: &Store, partition: &str, name: &str) -> Result<(), ApplyError> {
     let Some(stored) = store.peerings.get(&peering_key(partition, name)) else { return Ok(()) };
     match stored.peering.state {
-        PeeringState::Deleting => Err(Refusal::MarkedForDeletion),
-        PeeringState::Terminated if store.apply_version >= FAREWELLS => Ok(()),
-        PeeringState::Terminated => Err(Refusal::Terminated(stored.peering.name.clone())),
-        _ if stored.is_dialer() => Err(Refusal::IsDialer(stored.peering.name.clone())),
+        PeeringState::Deleting => Err(ApplyError::MarkedForDeletion),
+        PeeringState::Terminated if store.apply_version >= PEERING_TOMBSTONES => Ok(()),
+        PeeringState::Terminated => Err(ApplyError::Terminated(stored.peering.name.clone())),
+        _ if stored.is_dialer() => Err(ApplyError::IsDialer(stored.peering.name.clone())),
         _ => Ok(()),
     }
 }
@@ -302,19 +306,19 @@ fn may_generate(store: &Store, partition: &str, name: &str) -> Result<(), Refusa
 ///
 /// # Errors
 /// Fails if the name belongs to an acceptor or to a peering that is being deleted.
-pub fn may_establish(store: &Store, partition: &str, name: &str) -> Result<(), Refusal> {
+pub fn may_establish(store: &Store, partition: &str, name: &str) -> Result<(), ApplyError> {
     let Some(stored) = store.peerings.get(&peering_key(partition, name)) else { return Ok(()) };
     match stored.peering.state {
-        PeeringState::Deleting => Err(Refusal::MarkedForDeletion),
-        PeeringState::Terminated if store.apply_version >= FAREWELLS => Ok(()),
+        PeeringState::Deleting => Err(ApplyError::MarkedForDeletion),
+        PeeringState::Terminated if store.apply_version >= PEERING_TOMBSTONES => Ok(()),
         _ if stored.is_dialer() => Ok(()),
-        _ => Err(Refusal::IsAcceptor(stored.peering.name.clone())),
+        _ => Err(ApplyError::IsAcceptor(stored.peering.name.clone())),
     }
 }
 
 /// Returns `true` if a terminated peering still holds CA certificates that cleanup should remove.
-fn keeps_roots_of_ended(store: &Store, row: &StoredPeering) -> bool {
-    store.apply_version >= FAREWELLS && !row.peering.peer_ca_pems.is_empty()
+fn has_leftover_roots(store: &Store, row: &StoredPeering) -> bool {
+    store.apply_version >= PEERING_TOMBSTONES && !row.peering.peer_ca_pems.is_empty()
 }
 
 /// Returns `true` if this peer ever connected. A missing stream then counts as a failure, even on a
@@ -323,8 +327,8 @@ pub fn had_stream(store: &Store, peering: &Peering) -> bool {
     let key = peering_key(&peering.partition, &peering.name);
     // A dialer's trust bundle may come from a cluster it dialed earlier. For an acceptor the bundle
     // suffices: a Consul archive has no other trace of a stream.
-    let accepts = peering.state == PeeringState::Pending;
-    (accepts || store.imports.get(&Key::of(&[&peering.id])).is_some())
+    let is_acceptor = peering.state == PeeringState::Pending;
+    (is_acceptor || store.imports.get(&Key::of(&[&peering.id])).is_some())
         && store.trust_bundles.get(&key).is_some()
 }
 
@@ -335,7 +339,7 @@ pub fn needs_cleanup(store: &Store, row: &StoredPeering) -> bool {
     match peering.state {
         PeeringState::Deleting => true,
         PeeringState::Terminated => {
-            keeps_roots_of_ended(store, row)
+            has_leftover_roots(store, row)
                 || store.nodes.range(&nodes).next().is_some()
                 || store
                     .trust_bundles

@@ -4,7 +4,7 @@ use model::{PreparedQuery, Session, Tenancy, acl::is_uuid};
 
 use super::{tenancy, transaction::Transaction};
 use crate::{
-    Key, Refusal, Reply, Store,
+    ApplyError, Key, Reply, Store,
     keys::{QueryKeys, queries_of_session, query_key, query_of_session_index},
 };
 
@@ -12,43 +12,43 @@ pub(super) fn put(
     tx: &mut Transaction<'_>,
     query: &PreparedQuery,
     create: bool,
-) -> Result<Reply, Refusal> {
+) -> Result<Reply, ApplyError> {
     let tenancy = Tenancy::of_partition(&query.partition);
     tenancy::require_tenancy(tx.store, &tenancy)?;
     let keys = QueryKeys::of(query);
-    if !create && tx.store.prepared_queries.get(&keys.own).is_none() {
-        return Err(Refusal::UnknownPreparedQuery(query.id.clone()));
+    if !create && tx.store.prepared_queries.get(&keys.primary).is_none() {
+        return Err(ApplyError::UnknownPreparedQuery(query.id.clone()));
     }
-    refuse_taken_query_name(tx.store, query, &keys)?;
-    let is_there = || tx.store.session(&tenancy, &query.session).is_some();
-    if !query.session.is_empty() && !is_there() {
-        return Err(Refusal::UnknownSession(query.session.clone()));
+    reject_taken_query_name(tx.store, query, &keys)?;
+    let session_exists = || tx.store.session(&tenancy, &query.session).is_some();
+    if !query.session.is_empty() && !session_exists() {
+        return Err(ApplyError::UnknownSession(query.session.clone()));
     }
     put_prepared_query(tx, query);
     Ok(Reply::Done)
 }
 
 /// Rejects a name that would shadow another query's name or ID.
-fn refuse_taken_query_name(
+fn reject_taken_query_name(
     store: &Store,
     query: &PreparedQuery,
     keys: &QueryKeys,
-) -> Result<(), Refusal> {
+) -> Result<(), ApplyError> {
     let PreparedQuery { id, name, partition, .. } = query;
-    let refused = |text: String| Err(Refusal::PreparedQuery(text));
+    let reject = |text: String| Err(ApplyError::PreparedQuery(text));
     let is_other = |owner: &model::Str| !owner.eq_ignore_ascii_case(id);
     if let Some(key) = &keys.by_name
         && store.prepared_query_names.get(key).is_some_and(|owner| is_other(owner))
     {
-        return refused(format!("name '{name}' aliases an existing query name"));
+        return reject(format!("name '{name}' aliases an existing query name"));
     }
     if let Some(key) = &keys.template
         && store.prepared_query_templates.get(key).is_some_and(|owner| is_other(owner))
     {
-        return refused("a query template with an empty name already exists".to_owned());
+        return reject("a query template with an empty name already exists".to_owned());
     }
     if is_uuid(name) && store.prepared_queries.get(&query_key(partition, name)).is_some() {
-        return refused(format!("name '{name}' aliases an existing query ID"));
+        return reject(format!("name '{name}' aliases an existing query ID"));
     }
     Ok(())
 }
@@ -56,8 +56,8 @@ fn refuse_taken_query_name(
 /// Writes a query and its index rows without checking for conflicts.
 pub(super) fn put_prepared_query(tx: &mut Transaction<'_>, query: &PreparedQuery) {
     let keys = QueryKeys::of(query);
-    let own = keys.own.clone();
-    let written = tx.put_row(|store| &mut store.prepared_queries, own, query.clone());
+    let primary = keys.primary.clone();
+    let written = tx.put_row(|store| &mut store.prepared_queries, primary, query.clone());
     let Some(written) = written else { return };
     if let Some(before) = &written.before {
         remove_query_indexes(tx, &QueryKeys::of(before));
@@ -68,7 +68,7 @@ pub(super) fn put_prepared_query(tx: &mut Transaction<'_>, query: &PreparedQuery
     if let Some(key) = keys.template {
         tx.put(|store| &mut store.prepared_query_templates, key, query.id.clone());
     }
-    if let Some(key) = keys.of_session {
+    if let Some(key) = keys.by_session {
         tx.put(|store| &mut store.prepared_queries_by_session, key, ());
     }
 }
@@ -77,10 +77,10 @@ pub(super) fn delete(
     tx: &mut Transaction<'_>,
     partition: &str,
     id: &model::Str,
-) -> Result<Reply, Refusal> {
+) -> Result<Reply, ApplyError> {
     match remove_prepared_query(tx, &query_key(partition, id)) {
         true => Ok(Reply::Done),
-        false => Err(Refusal::UnknownPreparedQuery(id.clone())),
+        false => Err(ApplyError::UnknownPreparedQuery(id.clone())),
     }
 }
 
@@ -100,14 +100,14 @@ fn remove_query_indexes(tx: &mut Transaction<'_>, keys: &QueryKeys) {
     if let Some(key) = &keys.template {
         tx.remove(|store| &mut store.prepared_query_templates, key);
     }
-    if let Some(key) = &keys.of_session {
+    if let Some(key) = &keys.by_session {
         tx.remove(|store| &mut store.prepared_queries_by_session, key);
     }
 }
 
-pub(super) fn end_queries_of_session(tx: &mut Transaction<'_>, session: &Session) {
-    let of_session = queries_of_session(session);
-    let rows = tx.store.prepared_queries_by_session.range(&of_session);
+pub(super) fn delete_session_queries(tx: &mut Transaction<'_>, session: &Session) {
+    let prefix = queries_of_session(session);
+    let rows = tx.store.prepared_queries_by_session.range(&prefix);
     let bound: Vec<Key> = rows.filter_map(|(key, _)| query_of_session_index(key)).collect();
     for key in &bound {
         remove_prepared_query(tx, key);

@@ -13,7 +13,7 @@ use super::{
     virtual_address_sync,
 };
 use crate::{
-    Key, Refusal, Reply, Store, TableId,
+    ApplyError, Key, Reply, Store, TableId,
     keys::{node_key, sessions_of_node},
     restored::unpack_from_log,
     table::Table,
@@ -21,7 +21,7 @@ use crate::{
 
 /// Exclusive upper bound on an archive's index. JSON numbers lose precision above it, and no real
 /// cluster reaches it.
-const HIGHEST: u64 = 1 << 53;
+const INDEX_LIMIT: u64 = 1 << 53;
 
 pub(super) fn put_part(
     tx: &mut Transaction<'_>,
@@ -30,7 +30,7 @@ pub(super) fn put_part(
     bytes: &Secret<ByteBuf>,
 ) -> Reply {
     if number == 0 {
-        forget_parts(tx);
+        discard_parts(tx);
     }
     let (index, key) = (tx.index(), Key::of(&[restore, &format!("{number:08}")]));
     tx.store.restores.put(index, key, bytes.clone());
@@ -42,37 +42,33 @@ pub(super) fn restore(
     restore: &Str,
     parts: u32,
     node_grace: u64,
-) -> Result<Reply, Refusal> {
+) -> Result<Reply, ApplyError> {
     if parts == 0 {
-        forget_parts(tx);
+        discard_parts(tx);
         return Ok(Reply::Done);
     }
-    let of_restore = Key::of(&[restore]);
-    let here: Vec<&[u8]> = tx
-        .store
-        .restores
-        .range(&of_restore)
-        .map(|(_, row)| row.value.expose().as_slice())
-        .collect();
-    if here.len() != parts as usize {
-        return Err(Refusal::Restore("another restore has begun meanwhile".into()));
+    let prefix = Key::of(&[restore]);
+    let received: Vec<&[u8]> =
+        tx.store.restores.range(&prefix).map(|(_, row)| row.value.expose().as_slice()).collect();
+    if received.len() != parts as usize {
+        return Err(ApplyError::Restore("another restore has begun meanwhile".into()));
     }
-    let restored = unpack_from_log(&here);
-    replace_with(tx, restored.map_err(|error| Refusal::Restore(error.to_string()))?)?;
+    let restored = unpack_from_log(&received);
+    replace_with(tx, restored.map_err(|error| ApplyError::Restore(error.to_string()))?)?;
     awaited_nodes::await_agents(tx, node_grace);
     Ok(Reply::Index(tx.index()))
 }
 
 /// Drops the staged parts. Only [`restore`] reads them, so no watcher is woken.
-fn forget_parts(tx: &mut Transaction<'_>) {
+fn discard_parts(tx: &mut Transaction<'_>) {
     tx.store.restores = Table::new(TableId::Restores);
 }
 
 /// Replaces all rows, keeping the clock, the reply cache and the apply version. The index rises
 /// above any that either cluster has returned, so that every blocking query wakes.
-fn replace_with(tx: &mut Transaction<'_>, restored: Store) -> Result<(), Refusal> {
-    if restored.index >= HIGHEST {
-        return Err(Refusal::Restore(format!("its index {} cannot be", restored.index)));
+fn replace_with(tx: &mut Transaction<'_>, restored: Store) -> Result<(), ApplyError> {
+    if restored.index >= INDEX_LIMIT {
+        return Err(ApplyError::Restore(format!("its index {} cannot be", restored.index)));
     }
     let Store { index, shift, now, apply_version, ref replies, ref autopilot, .. } = *tx.store;
     let autopilot = autopilot.get(&Key::of(&[])).cloned();
@@ -86,14 +82,14 @@ fn replace_with(tx: &mut Transaction<'_>, restored: Store) -> Result<(), Refusal
         replies: replies.clone(),
         ..restored
     };
-    forget_parts(tx);
+    discard_parts(tx);
     restored_delays::limit_lock_delays(tx);
-    if let Some(kept) = autopilot {
+    if let Some(current) = autopilot {
         // CAS index 0: the archive's own configuration takes precedence.
-        autopilot::put(tx, &kept, Some(0));
+        autopilot::put(tx, &current, Some(0));
     }
-    config_rows::settle_gateways(tx);
-    virtual_address_sync::draw_all_virtual_addresses(tx);
+    config_rows::reconcile_gateways(tx);
+    virtual_address_sync::allocate_all(tx);
     Ok(())
 }
 
@@ -108,16 +104,16 @@ pub fn discard_ca(store: &mut Store) {
 }
 
 /// Returns the nodes registered as servers, except `local_node`.
-pub fn servers_other_than(store: &Store, own: &str) -> Vec<String> {
+pub fn servers_other_than(store: &Store, local_node: &str) -> Vec<String> {
     awaited_nodes::servers(store)
         .into_iter()
-        .filter(|node| !node.eq_ignore_ascii_case(own))
+        .filter(|node| !node.eq_ignore_ascii_case(local_node))
         .collect()
 }
 
 /// Replaces the source cluster's servers with this one. Their nodes are removed unless otherwise in
 /// use. Returns the number of nodes with absent agents, which get a grace period after the restore.
-pub fn replace_servers(store: &mut Store, mut own: Registration) -> usize {
+pub fn replace_servers(store: &mut Store, mut registration: Registration) -> usize {
     store.index = store.index.saturating_add(1);
     let scope = Scope::default();
     let tx = &mut Transaction::new(store);
@@ -128,13 +124,13 @@ pub fn replace_servers(store: &mut Store, mut own: Registration) -> usize {
         }
     }
     // Only fills in derived fields; the registration is already valid.
-    drop(own.normalise());
-    let name = own.node.node.clone();
-    catalog::put_node(tx, &scope, own.node);
-    if let Some(service) = own.service {
+    drop(registration.normalise());
+    let name = registration.node.node.clone();
+    catalog::put_node(tx, &scope, registration.node);
+    if let Some(service) = registration.service {
         catalog::put_service(tx, &scope, &name, service);
     }
-    for check in own.checks {
+    for check in registration.checks {
         // Cannot fail for a node-level check.
         let _ = catalog::put_check(tx, &scope, &name, check);
     }
@@ -143,9 +139,9 @@ pub fn replace_servers(store: &mut Store, mut own: Registration) -> usize {
 
 /// Returns `true` if the node has services, sessions, or checks other than `serfHealth`.
 fn is_used(store: &Store, scope: &Scope, node: &str) -> bool {
-    let of_node = node_key(scope, node);
-    let sessions = sessions_of_node(&Tenancy::everywhere(&scope.partition), node);
-    store.services.range(&of_node).next().is_some()
+    let prefix = node_key(scope, node);
+    let sessions = sessions_of_node(&Tenancy::all_namespaces(&scope.partition), node);
+    store.services.range(&prefix).next().is_some()
         || store.sessions_by_node.range(&sessions).next().is_some()
-        || store.checks.range(&of_node).any(|(_, row)| &*row.value.check_id != SERF_HEALTH)
+        || store.checks.range(&prefix).any(|(_, row)| &*row.value.check_id != SERF_HEALTH)
 }

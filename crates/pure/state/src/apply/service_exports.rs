@@ -9,10 +9,10 @@ use model::{
 
 use super::{
     config_rows, tenancy,
-    transaction::{Transaction, cas_holds},
+    transaction::{Transaction, cas_matches},
 };
 use crate::{
-    Key, Refusal, Reply,
+    ApplyError, Key, Reply,
     keys::{config_key, service_export_key},
 };
 
@@ -20,15 +20,15 @@ pub(super) fn put(
     tx: &mut Transaction<'_>,
     export: &ServiceExport,
     cas: Option<u64>,
-) -> Result<Reply, Refusal> {
+) -> Result<Reply, ApplyError> {
     if let Some(problem) = export.problem() {
-        return Err(Refusal::ServiceExport(problem));
+        return Err(ApplyError::ServiceExport(problem));
     }
     tenancy::require_tenancy(tx.store, &export.tenancy())?;
     let key = service_export_key(&export.tenancy(), &export.name);
     let mut export = export.clone();
     let stored = tx.store.service_exports.get(&key);
-    if !cas_holds(cas, stored.map(|stored| stored.modify_index)) {
+    if !cas_matches(cas, stored.map(|stored| stored.modify_index)) {
         return Ok(Reply::Bool(false));
     }
     if let Some(stored) = stored {
@@ -36,7 +36,7 @@ pub(super) fn put(
     }
     let partition = export.partition.clone();
     tx.put_row(|store| &mut store.service_exports, key, export);
-    settle_exports(tx, &partition)?;
+    reconcile_exports(tx, &partition)?;
     Ok(Reply::Bool(true))
 }
 
@@ -45,38 +45,38 @@ pub(super) fn delete(
     tenancy: &Tenancy,
     name: &str,
     cas: Option<u64>,
-) -> Result<Reply, Refusal> {
+) -> Result<Reply, ApplyError> {
     let key = service_export_key(tenancy, name);
     let stored = tx.store.service_exports.get(&key).map(|stored| stored.modify_index);
-    if stored.is_some() && !cas_holds(cas, stored) {
+    if stored.is_some() && !cas_matches(cas, stored) {
         return Ok(Reply::Bool(false));
     }
     if tx.remove(|store| &mut store.service_exports, &key).is_some() {
-        settle_exports(tx, &tenancy.partition)?;
+        reconcile_exports(tx, &tenancy.partition)?;
     }
     Ok(Reply::Bool(true))
 }
 
 /// Derives the partition's `exported-services` entry from its v2 exports, unless the entry is
 /// user-managed.
-fn settle_exports(tx: &mut Transaction<'_>, partition: &Str) -> Result<(), Refusal> {
+fn reconcile_exports(tx: &mut Transaction<'_>, partition: &Str) -> Result<(), ApplyError> {
     let tenancy = Tenancy::of_partition(partition);
     let kind = ExportedServices::KIND;
     let entry = tx.store.config.get(&config_key(&tenancy, kind, partition)).cloned();
-    let written = entry.as_deref().and_then(ExportedServices::of);
-    if written.is_some_and(|entry| !ServiceExport::is_managed(entry)) {
+    let stored_entry = entry.as_deref().and_then(ExportedServices::of);
+    if stored_entry.is_some_and(|entry| !ServiceExport::is_managed(entry)) {
         return Ok(());
     }
-    let own = Key::of(&[partition]);
-    let exports = tx.store.service_exports.range(&own);
+    let prefix = Key::of(&[partition]);
+    let exports = tx.store.service_exports.range(&prefix);
     let exports: Vec<Arc<ServiceExport>> = exports.map(|(_, row)| row.value.clone()).collect();
     if exports.is_empty() {
-        if written.is_some() {
+        if stored_entry.is_some() {
             config_rows::remove(tx, &tenancy, kind, partition, None)?;
         }
         return Ok(());
     }
-    let entry = ServiceExport::entry_of(partition, exports.iter().map(|export| &**export));
+    let entry = ServiceExport::to_config_entry(partition, exports.iter().map(|export| &**export));
     let entry = ConfigEntry::ExportedServices(entry);
     config_rows::write(tx, &tenancy, &entry, None)?;
     Ok(())
@@ -84,34 +84,34 @@ fn settle_exports(tx: &mut Transaction<'_>, partition: &Str) -> Result<(), Refus
 
 /// Removes a deleted namespace's services from a derived entry, so that a new namespace of that
 /// name is not exported by accident. Skips validation, which must not block a deletion.
-pub(super) fn end_exports_of(tx: &mut Transaction<'_>, partition: &str, namespace: &str) {
+pub(super) fn remove_namespace_exports(tx: &mut Transaction<'_>, partition: &str, namespace: &str) {
     let tenancy = Tenancy::of_partition(partition);
     let key = config_key(&tenancy, ExportedServices::KIND, partition);
     let entry = tx.store.config.get(&key).cloned();
-    let written = entry.as_deref().and_then(ExportedServices::of);
-    let Some(written) = written.filter(|entry| ServiceExport::is_managed(entry)) else {
+    let stored_entry = entry.as_deref().and_then(ExportedServices::of);
+    let Some(stored_entry) = stored_entry.filter(|entry| ServiceExport::is_managed(entry)) else {
         return;
     };
-    let mut left = written.clone();
-    left.services.retain(|service| *service.namespace != *namespace);
-    if left.services.is_empty() {
+    let mut remaining = stored_entry.clone();
+    remaining.services.retain(|service| *service.namespace != *namespace);
+    if remaining.services.is_empty() {
         tx.remove(|store| &mut store.config, &key);
     } else {
-        let left = ConfigEntry::ExportedServices(left);
-        tx.put_row(|store| &mut store.config, key, left);
+        let remaining = ConfigEntry::ExportedServices(remaining);
+        tx.put_row(|store| &mut store.config, key, remaining);
     }
 }
 
 /// Re-derives the entry after a user deletes it or marks it as controller-managed.
-pub(super) fn hand_over_exports(
+pub(super) fn reconcile_after_config_change(
     tx: &mut Transaction<'_>,
     tenancy: &Tenancy,
     kind: &str,
-) -> Result<(), Refusal> {
+) -> Result<(), ApplyError> {
     let partition = &tenancy.partition;
     let exports = tx.store.service_exports.range(&Key::of(&[partition])).next();
     if kind != ExportedServices::KIND || exports.is_none() {
         return Ok(());
     }
-    settle_exports(tx, partition)
+    reconcile_exports(tx, partition)
 }

@@ -11,44 +11,45 @@ use super::{
     transaction::Transaction,
 };
 use crate::{
-    Key, Refusal, Reply, Store, TableId, Touched,
+    ApplyError, Key, Reply, Store, TableId, Touched,
     keys::{
-        SessionKeys, check_key, locked_key, locks_of, node_key, session_key, session_keys,
-        session_of_check_index, session_of_node_index, sessions_of_check, sessions_of_node,
+        SessionKeys, check_key, locked_key, node_key, session_key, session_keys,
+        session_locks_prefix, session_of_check_index, session_of_node_index, sessions_of_check,
+        sessions_of_node,
     },
 };
 
 /// Type of check whose status reflects whether a named session exists.
-const OF_SESSION: &str = "session";
+const SESSION_CHECK_KIND: &str = "session";
 
-pub(super) fn create(tx: &mut Transaction<'_>, session: &Session) -> Result<Reply, Refusal> {
+pub(super) fn create(tx: &mut Transaction<'_>, session: &Session) -> Result<Reply, ApplyError> {
     tenancy::require_tenancy(tx.store, &session.tenancy())?;
     let scope = Scope::local(&session.partition);
     if tx.store.nodes.get(&node_key(&scope, &session.node)).is_none() {
-        return Err(Refusal::MissingNode);
+        return Err(ApplyError::MissingNode);
     }
     for (namespace, id) in session.all_checks() {
         let check = tx.store.checks.get(&check_key(&scope, &session.node, &namespace, id));
-        let check = check.ok_or_else(|| Refusal::MissingCheck(id.clone()))?;
+        let check = check.ok_or_else(|| ApplyError::MissingCheck(id.clone()))?;
         // A critical session check must not block the session that would make it pass.
-        if is_critical(check) && &*check.kind != OF_SESSION {
-            return Err(Refusal::CriticalCheck(id.clone()));
+        if is_critical(check) && &*check.kind != SESSION_CHECK_KIND {
+            return Err(ApplyError::CriticalCheck(id.clone()));
         }
     }
-    begin_session(tx, session);
+    insert_session(tx, session);
     Ok(Reply::Done)
 }
 
 /// Writes a session without validating its node or checks.
-pub(super) fn begin_session(tx: &mut Transaction<'_>, session: &Session) {
+pub(super) fn insert_session(tx: &mut Transaction<'_>, session: &Session) {
     let index = tx.index();
-    let SessionKeys { own, of_node, of_checks } = session_keys(session);
-    tx.put_row(|store| &mut store.sessions, own, session.clone());
-    tx.put(|store| &mut store.sessions_by_node, of_node, ());
-    for key in of_checks {
+    let SessionKeys { primary, by_node, by_check } = session_keys(session);
+    tx.put_row(|store| &mut store.sessions, primary, session.clone());
+    tx.put(|store| &mut store.sessions_by_node, by_node, ());
+    for key in by_check {
         tx.store.sessions_by_check.put(index, key, ());
     }
-    tell_checks(tx, session, CheckStatus::Passing);
+    update_session_checks(tx, session, CheckStatus::Passing);
 }
 
 pub(super) fn destroy(tx: &mut Transaction<'_>, tenancy: &Tenancy, id: &str) -> Reply {
@@ -65,8 +66,8 @@ pub(super) fn expire(tx: &mut Transaction<'_>, sessions: &[(Tenancy, Str)]) -> R
 
 pub(super) fn end_sessions_of_node(tx: &mut Transaction<'_>, scope: &Scope, node: &str) {
     if scope.is_local() {
-        let of_node = sessions_of_node(&Tenancy::everywhere(&scope.partition), node);
-        let rows = tx.store.sessions_by_node.range(&of_node);
+        let prefix = sessions_of_node(&Tenancy::all_namespaces(&scope.partition), node);
+        let rows = tx.store.sessions_by_node.range(&prefix);
         let ended: Vec<Key> = rows.filter_map(|(key, _)| session_of_node_index(key)).collect();
         ended.iter().for_each(|session| end_session(tx, session));
     }
@@ -90,13 +91,13 @@ fn detach_from_check(
     mut end: impl FnMut(&mut Transaction<'_>, &Key),
 ) {
     if scope.is_local() {
-        let of_check = sessions_of_check(scope, node, &check.namespace, &check.check_id);
-        let rows = tx.store.sessions_by_check.range(&of_check);
+        let prefix = sessions_of_check(scope, node, &check.namespace, &check.check_id);
+        let rows = tx.store.sessions_by_check.range(&prefix);
         let rows: Vec<Key> = rows.map(|(key, _)| key.clone()).collect();
         for row in rows {
             // Removing the row queues the session only once, however often the check fails
             // meanwhile.
-            tx.store.sessions_by_check.forget(&row);
+            tx.store.sessions_by_check.remove_untracked(&row);
             if let Some(session) = session_of_check_index(&row) {
                 end(tx, &session);
             }
@@ -116,25 +117,25 @@ pub(super) fn end_session(tx: &mut Transaction<'_>, key: &Key) {
 /// Removes a session, if it still exists, and releases its locks.
 fn end_one_session(tx: &mut Transaction<'_>, key: &Key, queue: &mut VecDeque<Key>) {
     let Some(session) = tx.remove(|store| &mut store.sessions, key) else { return };
-    let SessionKeys { of_node, of_checks, .. } = session_keys(&session);
+    let SessionKeys { by_node, by_check, .. } = session_keys(&session);
     let (index, group) = (tx.index(), sessions_of_node(&session.tenancy(), &session.node));
-    tx.store.sessions_by_node.remove_from_group(index, &of_node, &group);
-    tx.touched.push(Touched { table: TableId::SessionsByNode, key: of_node });
-    of_checks.iter().for_each(|key| tx.store.sessions_by_check.forget(key));
-    let locks = locks_of(&session);
+    tx.store.sessions_by_node.remove_from_group(index, &by_node, &group);
+    tx.touched.push(Touched { table: TableId::SessionsByNode, key: by_node });
+    by_check.iter().for_each(|key| tx.store.sessions_by_check.remove_untracked(key));
+    let locks = session_locks_prefix(&session);
     let rows = tx.store.locks.range(&locks);
     let held: Vec<Key> = rows.filter_map(|(key, _)| locked_key(key)).collect();
     for key in &held {
-        give_up(tx, key, &session);
+        release_lock(tx, key, &session);
     }
-    prepared_query::end_queries_of_session(tx, &session);
+    prepared_query::delete_session_queries(tx, &session);
     let scope = Scope::local(&session.partition);
-    for check in tell_checks(tx, &session, CheckStatus::Critical) {
+    for check in update_session_checks(tx, &session, CheckStatus::Critical) {
         detach_from_check(tx, &scope, &session.node, &check, |_, key| queue.push_back(key.clone()));
     }
 }
 
-fn give_up(tx: &mut Transaction<'_>, key: &Key, session: &Session) {
+fn release_lock(tx: &mut Transaction<'_>, key: &Key, session: &Session) {
     match session.behavior {
         Behavior::Release => {
             if let Some(entry) = tx.store.kv.get(key).cloned() {
@@ -151,33 +152,35 @@ fn give_up(tx: &mut Transaction<'_>, key: &Key, session: &Session) {
 }
 
 /// Removes expired lock delays.
-pub(super) fn forget_lock_delays(tx: &mut Transaction<'_>) {
+pub(super) fn prune_lock_delays(tx: &mut Transaction<'_>) {
     let now = tx.store.now;
     let rows = tx.store.lock_delays.rows.iter();
-    let over: Vec<Key> =
+    let expired: Vec<Key> =
         rows.filter(|(_, row)| *row.value <= now).map(|(key, _)| key.clone()).collect();
-    over.iter().for_each(|key| tx.store.lock_delays.forget(key));
+    expired.iter().for_each(|key| tx.store.lock_delays.remove_untracked(key));
 }
 
 /// Sets the status of the node's session checks that refer to this session's name. Returns the
 /// checks that changed.
-fn tell_checks(
+fn update_session_checks(
     tx: &mut Transaction<'_>,
     session: &Session,
     status: CheckStatus,
 ) -> Vec<Arc<HealthCheck>> {
     let scope = Scope::local(&session.partition);
     let name = |check: &HealthCheck| check.definition.get("SessionName")?.as_str().map(Str::from);
-    let of_node = node_key(&scope, &session.node);
-    let rows = tx.store.checks.range(&of_node);
-    let told: Vec<Arc<HealthCheck>> = rows
+    let prefix = node_key(&scope, &session.node);
+    let rows = tx.store.checks.range(&prefix);
+    let matching: Vec<Arc<HealthCheck>> = rows
         .map(|(_, row)| &row.value)
-        .filter(|check| &*check.kind == OF_SESSION && name(check).as_ref() == Some(&session.name))
+        .filter(|check| {
+            &*check.kind == SESSION_CHECK_KIND && name(check).as_ref() == Some(&session.name)
+        })
         .cloned()
         .collect();
     let state = if status == CheckStatus::Passing { "in force" } else { "is invalid" };
     let mut changed = Vec::new();
-    for check in told {
+    for check in matching {
         let check = HealthCheck {
             status: status.as_str().into(),
             output: format!("Session '{}' {state}", session.id).into(),

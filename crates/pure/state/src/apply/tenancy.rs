@@ -9,9 +9,9 @@ use model::{
 };
 
 use super::transaction::Transaction;
-use crate::{Key, Refusal, Reply, Store, table::Table};
+use crate::{ApplyError, Key, Reply, Store, table::Table};
 
-pub(super) fn require_tenancy(store: &Store, tenancy: &Tenancy) -> Result<(), Refusal> {
+pub(super) fn require_tenancy(store: &Store, tenancy: &Tenancy) -> Result<(), ApplyError> {
     store.require_partition(&tenancy.partition)?;
     require_namespace(store, &tenancy.partition, &tenancy.namespace)
 }
@@ -20,12 +20,12 @@ pub(super) fn partition_put(
     tx: &mut Transaction<'_>,
     partition: &Partition,
     create: bool,
-) -> Result<Reply, Refusal> {
+) -> Result<Reply, ApplyError> {
     partition.validate().map_err(invalid)?;
     put_tenancy(tx, Partition { deleted_at: None, ..partition.clone() }, create)
 }
 
-pub(super) fn partition_delete(tx: &mut Transaction<'_>, name: &Str) -> Result<Reply, Refusal> {
+pub(super) fn partition_delete(tx: &mut Transaction<'_>, name: &Str) -> Result<Reply, ApplyError> {
     mark_tenancy::<Partition>(tx, &Key::of(&[name]), name)
 }
 
@@ -33,7 +33,7 @@ pub(super) fn namespace_put(
     tx: &mut Transaction<'_>,
     namespace: &Namespace,
     create: bool,
-) -> Result<Reply, Refusal> {
+) -> Result<Reply, ApplyError> {
     namespace.validate().map_err(invalid)?;
     tx.store.require_partition(&namespace.partition)?;
     put_tenancy(tx, Namespace { deleted_at: None, ..namespace.clone() }, create)
@@ -42,7 +42,7 @@ pub(super) fn namespace_put(
 pub(super) fn namespace_delete(
     tx: &mut Transaction<'_>,
     tenancy: &Tenancy,
-) -> Result<Reply, Refusal> {
+) -> Result<Reply, ApplyError> {
     let key = Key::of(&[&tenancy.partition, &tenancy.namespace]);
     mark_tenancy::<Namespace>(tx, &key, &tenancy.namespace)
 }
@@ -51,11 +51,11 @@ fn put_tenancy<R: TenancyRow>(
     tx: &mut Transaction<'_>,
     row: R,
     create: bool,
-) -> Result<Reply, Refusal> {
+) -> Result<Reply, ApplyError> {
     let key = row.key();
     let stored = (R::TABLE)(tx.store).get(&key);
     let is_marked = stored.map(|stored| stored.deleted_at().is_some());
-    may_put(R::NOUN, row.name(), is_marked, create)?;
+    check_put(R::TYPE_NAME, row.name(), is_marked, create)?;
     tx.put_row(R::TABLE, key, row);
     Ok(Reply::Done)
 }
@@ -64,9 +64,9 @@ fn mark_tenancy<R: TenancyRow>(
     tx: &mut Transaction<'_>,
     key: &Key,
     name: &str,
-) -> Result<Reply, Refusal> {
+) -> Result<Reply, ApplyError> {
     if name == DEFAULT {
-        return Err(Refusal::TenancyBuiltin(R::NOUN.into()));
+        return Err(ApplyError::TenancyBuiltin(R::TYPE_NAME.into()));
     }
     let now = tx.now();
     let Some(stored) = (R::TABLE)(tx.store).get(key) else { return Ok(Reply::Bool(false)) };
@@ -80,7 +80,7 @@ fn mark_tenancy<R: TenancyRow>(
 /// Common interface of partition and namespace rows.
 trait TenancyRow: Indexed {
     /// Name of the type in error messages.
-    const NOUN: &str;
+    const TYPE_NAME: &str;
     const TABLE: fn(&mut Store) -> &mut Table<Self>;
 
     fn key(&self) -> Key;
@@ -91,7 +91,7 @@ trait TenancyRow: Indexed {
 }
 
 impl TenancyRow for Partition {
-    const NOUN: &str = "partition";
+    const TYPE_NAME: &str = "partition";
     const TABLE: fn(&mut Store) -> &mut Table<Self> = |store| &mut store.partitions;
 
     fn key(&self) -> Key {
@@ -112,7 +112,7 @@ impl TenancyRow for Partition {
 }
 
 impl TenancyRow for Namespace {
-    const NOUN: &str = "namespace";
+    const TYPE_NAME: &str = "namespace";
     const TABLE: fn(&mut Store) -> &mut Table<Self> = |store| &mut store.namespaces;
 
     fn key(&self) -> Key {
@@ -137,16 +137,16 @@ pub(super) fn require_namespace(
     store: &Store,
     partition: &str,
     namespace: &str,
-) -> Result<(), Refusal> {
+) -> Result<(), ApplyError> {
     if namespace == DEFAULT {
         return Ok(());
     }
     match store.namespaces.get(&Key::of(&[partition, namespace])) {
-        None => Err(Refusal::UnknownNamespace {
+        None => Err(ApplyError::UnknownNamespace {
             partition: partition.into(),
             namespace: namespace.into(),
         }),
-        Some(row) if row.deleted_at.is_some() => Err(deleting(Namespace::NOUN, namespace)),
+        Some(row) if row.deleted_at.is_some() => Err(deleting(Namespace::TYPE_NAME, namespace)),
         Some(_) => Ok(()),
     }
 }
@@ -173,14 +173,14 @@ impl Store {
     /// Checks that the partition accepts writes.
     ///
     /// # Errors
-    /// [`Refusal::UnknownPartition`] or [`Refusal::TenancyDeleting`].
-    pub fn require_partition(&self, partition: &str) -> Result<(), Refusal> {
+    /// [`ApplyError::UnknownPartition`] or [`ApplyError::TenancyDeleting`].
+    pub fn require_partition(&self, partition: &str) -> Result<(), ApplyError> {
         if partition == DEFAULT {
             return Ok(());
         }
         match self.partitions.get(&Key::of(&[partition])) {
-            None => Err(Refusal::UnknownPartition(partition.into())),
-            Some(row) if row.deleted_at.is_some() => Err(deleting(Partition::NOUN, partition)),
+            None => Err(ApplyError::UnknownPartition(partition.into())),
+            Some(row) if row.deleted_at.is_some() => Err(deleting(Partition::TYPE_NAME, partition)),
             Some(_) => Ok(()),
         }
     }
@@ -199,24 +199,29 @@ impl Store {
 
 /// Checks that a row may be written. `is_marked` is `Some(true)` if the stored row is being
 /// deleted, and `None` if there is no row.
-fn may_put(noun: &str, name: &str, is_marked: Option<bool>, create: bool) -> Result<(), Refusal> {
+fn check_put(
+    type_name: &str,
+    name: &str,
+    is_marked: Option<bool>,
+    create: bool,
+) -> Result<(), ApplyError> {
     match is_marked {
-        _ if name == DEFAULT && create => Err(exists(noun, name)),
-        _ if name == DEFAULT => Err(Refusal::TenancyBuiltin(noun.into())),
-        Some(true) => Err(deleting(noun, name)),
-        Some(false) if create => Err(exists(noun, name)),
+        _ if name == DEFAULT && create => Err(exists(type_name, name)),
+        _ if name == DEFAULT => Err(ApplyError::TenancyBuiltin(type_name.into())),
+        Some(true) => Err(deleting(type_name, name)),
+        Some(false) if create => Err(exists(type_name, name)),
         _ => Ok(()),
     }
 }
 
-fn exists(noun: &str, name: &str) -> Refusal {
-    Refusal::TenancyExists { noun: noun.into(), name: name.into() }
+fn exists(type_name: &str, name: &str) -> ApplyError {
+    ApplyError::TenancyExists { kind: type_name.into(), name: name.into() }
 }
 
-fn deleting(noun: &str, name: &str) -> Refusal {
-    Refusal::TenancyDeleting { noun: noun.into(), name: name.into() }
+fn deleting(type_name: &str, name: &str) -> ApplyError {
+    ApplyError::TenancyDeleting { kind: type_name.into(), name: name.into() }
 }
 
-fn invalid(error: InvalidTenancyName) -> Refusal {
-    Refusal::TenancyName(error.to_string())
+fn invalid(error: InvalidTenancyName) -> ApplyError {
+    ApplyError::TenancyName(error.to_string())
 }

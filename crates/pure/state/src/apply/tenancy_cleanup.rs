@@ -17,11 +17,11 @@ const CLEANUP_ROWS: usize = 256;
 
 /// Runs one cleanup step. Unmarked tenancies are ignored, so a late command is harmless.
 pub(super) fn step(tx: &mut Transaction<'_>, partition: &str, namespace: Option<&str>) -> Reply {
-    let more = match namespace {
+    let has_more = match namespace {
         Some(namespace) => namespace_cleanup(tx, partition, namespace),
         None => partition_cleanup(tx, partition),
     };
-    Reply::Bool(more)
+    Reply::Bool(has_more)
 }
 
 fn namespace_cleanup(tx: &mut Transaction<'_>, partition: &str, namespace: &str) -> bool {
@@ -32,7 +32,7 @@ fn namespace_cleanup(tx: &mut Transaction<'_>, partition: &str, namespace: &str)
     if remove_rows(tx, &key) | remove_instances(tx, partition, namespace) {
         return true;
     }
-    service_exports::end_exports_of(tx, partition, namespace);
+    service_exports::remove_namespace_exports(tx, partition, namespace);
     tx.remove(|store| &mut store.namespaces, &key);
     false
 }
@@ -53,16 +53,16 @@ fn partition_cleanup(tx: &mut Transaction<'_>, partition: &str) -> bool {
     for node in &nodes {
         catalog::remove_node(tx, &scope, node);
     }
-    let more = remove_rows(tx, &key) | remove_prepared_queries(tx, &key);
+    let has_more = remove_rows(tx, &key) | remove_prepared_queries(tx, &key);
     // Delete peerings as an operator would; each row is removed once its imported data is gone.
     let peerings: Vec<Str> =
         tx.store.peerings.range(&key).map(|(_, row)| row.value.peering.name.clone()).collect();
     for name in &peerings {
         peering::delete(tx, partition, name);
     }
-    if more || !nodes.is_empty() || !peerings.is_empty() {
+    if has_more || !nodes.is_empty() || !peerings.is_empty() {
         // Peerings are cleaned up separately; removing one triggers the next step.
-        return more || !nodes.is_empty();
+        return has_more || !nodes.is_empty();
     }
     let namespaces: Vec<Key> =
         tx.store.namespaces.range(&key).map(|(key, _)| key.clone()).collect();
@@ -76,39 +76,39 @@ fn partition_cleanup(tx: &mut Transaction<'_>, partition: &str) -> bool {
 /// Removes a batch of rows under `prefix` from the namespaced tables. Returns `true` if more may
 /// remain.
 fn remove_rows(tx: &mut Transaction<'_>, prefix: &Key) -> bool {
-    let keys = some_keys(&tx.store.kv, prefix);
+    let keys = next_batch(&tx.store.kv, prefix);
     for key in &keys {
         kv::remove_entry(tx, key);
     }
-    let entries = some_keys(&tx.store.config, prefix);
-    let mut concern_gateways = false;
+    let entries = next_batch(&tx.store.config, prefix);
+    let mut affects_gateways = false;
     for key in &entries {
         let Some(removed) = config_rows::remove_row(tx, key) else { continue };
-        virtual_address_sync::follow_entry(tx, Some(&removed), None);
-        concern_gateways |= removed.concerns_gateways();
+        virtual_address_sync::on_config_change(tx, Some(&removed), None);
+        affects_gateways |= removed.affects_gateway_status();
     }
-    if concern_gateways {
-        config_rows::settle_gateways(tx);
+    if affects_gateways {
+        config_rows::reconcile_gateways(tx);
     }
-    let exports = some_keys(&tx.store.service_exports, prefix);
+    let exports = next_batch(&tx.store.service_exports, prefix);
     for key in &exports {
         tx.remove(|store| &mut store.service_exports, key);
     }
-    let more = remove_acl_rows(tx, prefix);
-    let sessions = some_keys(&tx.store.sessions, prefix);
+    let has_more = remove_acl_rows(tx, prefix);
+    let sessions = next_batch(&tx.store.sessions, prefix);
     for key in &sessions {
         session::end_session(tx, key);
     }
-    more || [keys, entries, exports, sessions].iter().any(|removed| !removed.is_empty())
+    has_more || [keys, entries, exports, sessions].iter().any(|removed| !removed.is_empty())
 }
 
 /// Removes a batch of ACL objects under `prefix`. Returns `true` if more may remain.
 fn remove_acl_rows(tx: &mut Transaction<'_>, prefix: &Key) -> bool {
-    let tokens = some_keys(&tx.store.acl_tokens, prefix);
-    let policies = some_keys(&tx.store.acl_policies, prefix);
-    let roles = some_keys(&tx.store.acl_roles, prefix);
-    let methods = some_keys(&tx.store.acl_auth_methods, prefix);
-    let rules = some_keys(&tx.store.acl_binding_rules, prefix);
+    let tokens = next_batch(&tx.store.acl_tokens, prefix);
+    let policies = next_batch(&tx.store.acl_policies, prefix);
+    let roles = next_batch(&tx.store.acl_roles, prefix);
+    let methods = next_batch(&tx.store.acl_auth_methods, prefix);
+    let rules = next_batch(&tx.store.acl_binding_rules, prefix);
     for key in &tokens {
         acl::tokens::remove(tx, key);
     }
@@ -130,7 +130,7 @@ fn remove_acl_rows(tx: &mut Transaction<'_>, prefix: &Key) -> bool {
 
 /// Removes a batch of the partition's prepared queries. Returns `true` if more may remain.
 fn remove_prepared_queries(tx: &mut Transaction<'_>, partition: &Key) -> bool {
-    let queries = some_keys(&tx.store.prepared_queries, partition);
+    let queries = next_batch(&tx.store.prepared_queries, partition);
     for key in &queries {
         prepared_query::remove_prepared_query(tx, key);
     }
@@ -158,6 +158,6 @@ fn remove_instances(tx: &mut Transaction<'_>, partition: &str, namespace: &str) 
 }
 
 /// Returns the keys that one step removes from `table`.
-fn some_keys<V>(table: &Table<V>, prefix: &Key) -> Vec<Key> {
+fn next_batch<V>(table: &Table<V>, prefix: &Key) -> Vec<Key> {
     table.range(prefix).take(CLEANUP_ROWS).map(|(key, _)| key.clone()).collect()
 }

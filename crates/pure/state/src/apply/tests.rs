@@ -4,11 +4,11 @@ mod acl;
 mod autopilot;
 mod awaited_nodes;
 mod config_growth;
-mod farewells;
 mod growth;
-mod laws;
-mod laws_of_mesh;
+mod invariants;
+mod mesh_invariants;
 mod node_ids;
+mod peering_tombstones;
 mod prepared_queries;
 mod probe;
 mod service_exports;
@@ -148,7 +148,7 @@ fn rejected_command_changes_nothing() {
     registration.checks[0].service_id = "other".into();
     let before = store.query_tracked(&query::NodeList { scope: Scope::default() });
     let applied = apply(&mut store, Command::Register(registration));
-    assert!(matches!(applied.reply, Reply::Refused(Refusal::UnknownService { .. })));
+    assert!(matches!(applied.reply, Reply::Rejected(ApplyError::UnknownService { .. })));
     assert_eq!(store.query_tracked(&query::NodeList { scope: Scope::default() }), before);
 }
 
@@ -163,18 +163,18 @@ fn secrets_are_used_once_and_superseded() {
     };
     generate(&mut store, "beta", "id-1", "first");
     generate(&mut store, "beta", "id-ignored", "second");
-    let refused = Reply::Refused(Refusal::EstablishmentSecret);
-    assert_eq!(apply(&mut store, exchange("first", "p")).reply, refused, "superseded");
+    let rejected = Reply::Rejected(ApplyError::EstablishmentSecret);
+    assert_eq!(apply(&mut store, exchange("first", "p")).reply, rejected, "superseded");
     assert_eq!(apply(&mut store, exchange("second", "p")).reply, Reply::Done);
-    assert_eq!(apply(&mut store, exchange("second", "q")).reply, refused, "used");
-    assert_eq!(apply(&mut store, exchange("", "q")).reply, refused, "empty");
+    assert_eq!(apply(&mut store, exchange("second", "q")).reply, rejected, "used");
+    assert_eq!(apply(&mut store, exchange("", "q")).reply, rejected, "empty");
 
     let promote = |pending: &str| Command::PeeringPromote {
         id: "id-1".into(),
         pending: secret(pending),
         remote: RemoteInfo { partition: "".into(), datacenter: "dc2".into() },
     };
-    assert_eq!(apply(&mut store, promote("q")).reply, Reply::Refused(Refusal::StreamSecret));
+    assert_eq!(apply(&mut store, promote("q")).reply, Reply::Rejected(ApplyError::StreamSecret));
     assert_eq!(apply(&mut store, promote("p")).reply, Reply::Done);
     let secrets = store.peering_secrets("id-1").unwrap();
     assert!(secrets.active.as_ref().unwrap().matches(&secret("p")) && secrets.pending.is_none());
@@ -192,16 +192,16 @@ fn rejects_role_change_and_token_for_terminated_acceptor() {
         active: secret("a"),
     };
     assert_eq!(apply(&mut store, establish(&dialer)).reply, Reply::Done);
-    let refused = generate(&mut store, "beta", "id-3", "t");
-    assert_eq!(refused, Reply::Refused(Refusal::IsDialer("beta".into())));
+    let rejected = generate(&mut store, "beta", "id-3", "t");
+    assert_eq!(rejected, Reply::Rejected(ApplyError::IsDialer("beta".into())));
 
     generate(&mut store, "gamma", "id-4", "t");
     dialer.peering.name = "gamma".into();
-    let refused = apply(&mut store, establish(&dialer)).reply;
-    assert_eq!(refused, Reply::Refused(Refusal::IsAcceptor("gamma".into())));
+    let rejected = apply(&mut store, establish(&dialer)).reply;
+    assert_eq!(rejected, Reply::Rejected(ApplyError::IsAcceptor("gamma".into())));
     apply(&mut store, Command::PeeringTerminate { id: "id-4".into(), epoch: None });
-    let refused = generate(&mut store, "gamma", "id-5", "t");
-    assert_eq!(refused, Reply::Refused(Refusal::Terminated("gamma".into())));
+    let rejected = generate(&mut store, "gamma", "id-5", "t");
+    assert_eq!(rejected, Reply::Rejected(ApplyError::Terminated("gamma".into())));
 }
 
 /// peering/T-38
@@ -291,7 +291,7 @@ fn rejects_check_for_another_node() {
     };
     registration.checks[0].node = "n2".into();
     let applied = apply(&mut store, Command::Register(registration));
-    assert!(matches!(applied.reply, Reply::Refused(Refusal::Registration(_))), "{applied:?}");
+    assert!(matches!(applied.reply, Reply::Rejected(ApplyError::Registration(_))), "{applied:?}");
 }
 
 #[test]
@@ -308,7 +308,7 @@ fn rejects_stream_to_previous_peer_cluster() {
     apply(&mut store, row("one"));
     let Reply::Index(epoch) = apply(&mut store, begin("one")).reply else { panic!("no epoch") };
     apply(&mut store, row("two"));
-    let stale = Reply::Refused(Refusal::StaleEpoch);
+    let stale = Reply::Rejected(ApplyError::StaleEpoch);
     assert_eq!(apply(&mut store, begin("one")).reply, stale);
     assert_eq!(apply(&mut store, import("id-2", epoch, "web", Vec::new())).reply, stale);
     // A termination from the first cluster must not end the peering with the second.
@@ -322,7 +322,7 @@ fn rejects_stale_epoch_and_deletes_imports_with_peering() {
     let mut store = Store::default();
     let old = peered(&mut store, "beta", "id-1");
     let epoch = peered(&mut store, "beta", "id-1");
-    let stale = Reply::Refused(Refusal::StaleEpoch);
+    let stale = Reply::Rejected(ApplyError::StaleEpoch);
     let rows = || vec![instance("n1", "web", "web-1", "passing")];
     assert_eq!(apply(&mut store, import("id-1", old, "web", rows())).reply, stale);
     apply(&mut store, import("id-1", epoch, "web", rows()));
@@ -338,7 +338,7 @@ fn rejects_stale_epoch_and_deletes_imports_with_peering() {
     assert_eq!(apply(&mut store, import("id-1", epoch, "web", rows())).reply, stale);
     assert_eq!(
         generate(&mut store, "beta", "id-9", "t"),
-        Reply::Refused(Refusal::MarkedForDeletion)
+        Reply::Rejected(ApplyError::MarkedForDeletion)
     );
 
     let cleanup = Command::PeeringCleanup { id: "id-1".into() };
@@ -372,7 +372,7 @@ fn export_consumer_match_is_case_sensitive() {
 fn enforces_per_peer_import_budget() {
     let mut store = Store::default();
     let epoch = peered(&mut store, "beta", "id-1");
-    let heavy = |name: &str, bytes: usize| {
+    let large_import = |name: &str, bytes: usize| {
         let mut row = instance("n", name, name, "passing");
         let mut service = NodeService::clone(&row.service);
         service.tags = vec!["x".repeat(bytes).into()];
@@ -381,29 +381,32 @@ fn enforces_per_peer_import_budget() {
     };
     // Each of these imports is charged about 40 MiB.
     let bytes = 20 * 1024 * 1024;
-    let refused = |reply: &Reply| matches!(reply, Reply::Refused(Refusal::PeerTooLarge { .. }));
+    let rejected =
+        |reply: &Reply| matches!(reply, Reply::Rejected(ApplyError::PeerTooLarge { .. }));
     let mut names = (0..100).map(|number| format!("s{number}"));
-    let taken: Vec<String> = names
+    let accepted: Vec<String> = names
         .by_ref()
-        .take_while(|name| !refused(&apply(&mut store, heavy(name, bytes)).reply))
+        .take_while(|name| !rejected(&apply(&mut store, large_import(name, bytes)).reply))
         .collect();
-    assert!((5..20).contains(&taken.len()), "{}", taken.len());
-    let count = |store: &Store| instances(store, Scope::peer("default", "beta"), &taken[0]).len();
+    assert!((5..20).contains(&accepted.len()), "{}", accepted.len());
+    let count =
+        |store: &Store| instances(store, Scope::peer("default", "beta"), &accepted[0]).len();
     assert_eq!(count(&store), 1);
     // Re-importing costs nothing extra, and removal frees budget.
-    assert!(!refused(&apply(&mut store, heavy(&taken[0], bytes)).reply));
-    let services = taken[1..].iter().map(|name| model::QualifiedName::plain(name)).collect();
+    assert!(!rejected(&apply(&mut store, large_import(&accepted[0], bytes)).reply));
+    let services =
+        accepted[1..].iter().map(|name| model::QualifiedName::in_default_namespace(name)).collect();
     apply(&mut store, Command::RetainImported { id: "id-1".into(), epoch, services });
     assert_eq!(count(&store), 0);
-    assert!(!refused(&apply(&mut store, heavy("late", bytes)).reply));
+    assert!(!rejected(&apply(&mut store, large_import("late", bytes)).reply));
     // A new stream inherits the peering's existing charges.
     let epoch = match apply(&mut store, Command::ImportBegin { id: "id-1".into(), peer_id: None }) {
         Applied { reply: Reply::Index(epoch), .. } => epoch,
         other => panic!("{other:?}"),
     };
-    let Command::ReplaceImported { services, .. } = heavy("more", bytes) else { panic!() };
+    let Command::ReplaceImported { services, .. } = large_import("more", bytes) else { panic!() };
     let again = Command::ReplaceImported { id: "id-1".into(), epoch, services };
-    assert!(refused(&apply(&mut store, again).reply));
+    assert!(rejected(&apply(&mut store, again).reply));
 }
 
 /// Cleanup of a terminated peering is incremental, and the dialer may reconnect before the last
@@ -434,8 +437,8 @@ fn interrupted_cleanup_releases_import_budget() {
     assert_eq!(apply(&mut store, cleanup()).reply, Reply::Bool(true), "there is more to do");
 
     let epoch = establish(&mut store);
-    let nothing = Command::RetainImported { id: "id-1".into(), epoch, services: Vec::new() };
-    assert_eq!(apply(&mut store, nothing).reply, Reply::Done);
+    let retain_none = Command::RetainImported { id: "id-1".into(), epoch, services: Vec::new() };
+    assert_eq!(apply(&mut store, retain_none).reply, Reply::Done);
     assert_eq!(store.nodes.rows.len(), 0);
     assert_eq!(store.import_bytes.rows.len(), 0);
 

@@ -5,7 +5,7 @@ use crate::{Reply, Store};
 
 pub(super) fn reap(tx: &mut Transaction<'_>, index: u64) -> Reply {
     tx.store.each_table_mut().for_each(|table| table.reap(index));
-    session::forget_lock_delays(tx);
+    session::prune_lock_delays(tx);
     Reply::Done
 }
 

@@ -91,16 +91,16 @@ pub(super) fn stamp<V: Indexed>(row: &mut V, stored: Option<&V>, index: u64) -> 
     };
     let (create, modify) = stored.indexes();
     row.set_indexes(create, modify);
-    let changes = row != stored;
-    if changes {
+    let is_changed = row != stored;
+    if is_changed {
         row.set_indexes(create, index);
     }
-    changes
+    is_changed
 }
 
 /// Returns `true` if a check-and-set may proceed. `cas` is the expected `ModifyIndex`, or 0 if the
 /// row must not exist.
-pub(super) fn cas_holds(cas: Option<u64>, stored: Option<u64>) -> bool {
+pub(super) fn cas_matches(cas: Option<u64>, stored: Option<u64>) -> bool {
     cas.is_none_or(|expected| expected == stored.unwrap_or(0))
 }
 

@@ -6,42 +6,42 @@ mod kv;
 use model::{TxnError, TxnOperation, TxnResult};
 
 use super::{session, transaction::Transaction};
-use crate::{Refusal, Reply, Store, remembered::row_bytes};
+use crate::{ApplyError, Reply, Store, reply_cache::row_bytes};
 
 /// Maximum approximate size of a transaction's results, excluding its largest operation, in bytes.
 /// One operation may read as much as a standalone request, but many must not multiply that.
-const MAX_MORE_BYTES: usize = 16 << 20;
-const TOO_MUCH: &str = "the transaction would yield more than 16 MiB beside its largest operation; \
+const MAX_EXTRA_RESULT_BYTES: usize = 16 << 20;
+const RESULTS_TOO_LARGE: &str = "the transaction would yield more than 16 MiB beside its largest operation; \
                         read large trees of keys one by one";
 
 /// Result rows of one operation, or its error message.
-type Done = Result<Vec<TxnResult>, String>;
+type OperationResult = Result<Vec<TxnResult>, String>;
 
 /// Applies all operations, continuing after a failure so that every error is reported.
 pub(super) fn apply(
     tx: &mut Transaction<'_>,
     operations: &[TxnOperation],
-) -> Result<Reply, Refusal> {
+) -> Result<Reply, ApplyError> {
     let (mut results, mut errors) = (Vec::new(), Vec::new());
     let (mut bytes, mut largest) = (0, 0);
-    for (place, operation) in operations.iter().enumerate() {
+    for (position, operation) in operations.iter().enumerate() {
         match apply_operation(tx, operation) {
             Ok(rows) => {
                 let size = rows.iter().map(row_bytes).sum::<usize>();
                 (bytes, largest) = (bytes + size, largest.max(size));
-                if bytes - largest > MAX_MORE_BYTES {
-                    errors.push(TxnError::new(place, TOO_MUCH));
+                if bytes - largest > MAX_EXTRA_RESULT_BYTES {
+                    errors.push(TxnError::new(position, RESULTS_TOO_LARGE));
                     break;
                 }
                 results.extend(rows);
             }
-            Err(what) => errors.push(TxnError::new(place, what)),
+            Err(message) => errors.push(TxnError::new(position, message)),
         }
     }
-    if errors.is_empty() { Ok(Reply::Results(results)) } else { Err(Refusal::Txn(errors)) }
+    if errors.is_empty() { Ok(Reply::Results(results)) } else { Err(ApplyError::Txn(errors)) }
 }
 
-fn apply_operation(tx: &mut Transaction<'_>, operation: &TxnOperation) -> Done {
+fn apply_operation(tx: &mut Transaction<'_>, operation: &TxnOperation) -> OperationResult {
     match operation {
         TxnOperation::Kv(verb, entry) => kv::apply(tx, *verb, entry),
         TxnOperation::Node(verb, node) => catalog::apply_node(tx, *verb, node),
@@ -66,7 +66,7 @@ impl Store {
         let tx = &mut Transaction::new(&mut copy);
         match apply(tx, operations) {
             Ok(Reply::Results(results)) => Ok(results),
-            Err(Refusal::Txn(errors)) => Err(errors),
+            Err(ApplyError::Txn(errors)) => Err(errors),
             // Unreachable: `apply` returns only the two cases above.
             _ => Err(Vec::new()),
         }

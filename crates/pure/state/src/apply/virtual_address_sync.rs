@@ -10,7 +10,7 @@ use model::{
 use super::{
     catalog,
     transaction::Transaction,
-    virtual_addresses::{self, id_of, spoken_of},
+    virtual_addresses::{self, entry_service_id, referenced_services},
 };
 use crate::{
     Key,
@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// Updates virtual IPs after a config entry changes from `before` to `now`; `None` means absent.
-pub(super) fn follow_entry(
+pub(super) fn on_config_change(
     tx: &mut Transaction<'_>,
     before: Option<&ConfigEntry>,
     now: Option<&ConfigEntry>,
@@ -28,14 +28,14 @@ pub(super) fn follow_entry(
         return;
     }
     let Some(entry) = now.or(before) else { return };
-    let id = id_of(entry);
-    for service in now.into_iter().flat_map(spoken_of) {
-        virtual_addresses::address_of_ours(tx, &service);
+    let id = entry_service_id(entry);
+    for service in now.into_iter().flat_map(referenced_services) {
+        virtual_addresses::get_or_allocate_local(tx, &service);
     }
     if entry.kind() == TERMINATING_GATEWAY {
         retag(tx, &Scope::local(&id.tenancy.partition), &id);
     }
-    for ServiceId { tenancy, name } in before.into_iter().flat_map(spoken_of) {
+    for ServiceId { tenancy, name } in before.into_iter().flat_map(referenced_services) {
         let scope = Scope::local(&tenancy.partition);
         virtual_addresses::free_virtual_address(tx, &scope, &tenancy.namespace, &name);
     }
@@ -51,10 +51,10 @@ fn retag(tx: &mut Transaction<'_>, scope: &Scope, ServiceId { tenancy, name }: &
         Some((instance, row))
     });
     let rows: Vec<(Key, Arc<NodeService>)> = rows.collect();
-    write_again(tx, rows);
+    rewrite_instances(tx, rows);
 }
 
-fn write_again(tx: &mut Transaction<'_>, rows: Vec<(Key, Arc<NodeService>)>) {
+fn rewrite_instances(tx: &mut Transaction<'_>, rows: Vec<(Key, Arc<NodeService>)>) {
     for (key, row) in rows {
         let Some([partition, peer, node, ..]) = key.parts_exact::<5>() else { continue };
         let scope = Scope { partition: partition.into(), peer: peer.into() };
@@ -63,7 +63,7 @@ fn write_again(tx: &mut Transaction<'_>, rows: Vec<(Key, Arc<NodeService>)>) {
 }
 
 /// Allocates all missing virtual IPs, after an upgrade or a restore.
-pub(super) fn draw_all_virtual_addresses(tx: &mut Transaction<'_>) {
+pub(super) fn allocate_all(tx: &mut Transaction<'_>) {
     if tx.store.apply_version < VIRTUAL_ADDRESSES {
         return;
     }
@@ -72,9 +72,9 @@ pub(super) fn draw_all_virtual_addresses(tx: &mut Transaction<'_>) {
     };
     let rows = tx.store.services.rows.iter().filter(|(_, row)| is_tagged(&row.value));
     let rows = rows.map(|(key, row)| (key.clone(), row.value.clone())).collect();
-    write_again(tx, rows);
+    rewrite_instances(tx, rows);
     let entries = tx.store.config.rows.iter().map(|(_, row)| row.value.clone());
-    for service in entries.collect::<Vec<_>>().iter().flat_map(|entry| spoken_of(entry)) {
-        virtual_addresses::address_of_ours(tx, &service);
+    for service in entries.collect::<Vec<_>>().iter().flat_map(|entry| referenced_services(entry)) {
+        virtual_addresses::get_or_allocate_local(tx, &service);
     }
 }

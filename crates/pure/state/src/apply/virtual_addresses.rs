@@ -12,20 +12,20 @@ use model::{
     mesh::{
         config_graph::Links,
         discovery_chain::ServiceId,
-        gateway_service::{ANY_SERVICE, behind_gateway},
+        gateway_service::{ANY_SERVICE, gateway_service_ids},
     },
     tenancy::ALL_NAMESPACES,
 };
 
-use super::{config_law, transaction::Transaction};
+use super::{config_validation, transaction::Transaction};
 use crate::{
-    Key, Refusal, Reply, Store,
+    ApplyError, Key, Reply, Store,
     apply_version::VIRTUAL_ADDRESSES,
     keys::{config_key, destination, name_prefix},
 };
 
 /// Config entry kinds that allocate a virtual IP for the service they are named after.
-const KINDS: [&str; 5] = [
+const SERVICE_ENTRY_KINDS: [&str; 5] = [
     "service-defaults",
     "service-intentions",
     "service-resolver",
@@ -35,7 +35,7 @@ const KINDS: [&str; 5] = [
 
 /// Returns a service's virtual IP, allocating one if needed. Returns `None` if the range is
 /// exhausted.
-fn virtual_address(
+fn get_or_allocate(
     tx: &mut Transaction<'_>,
     scope: &Scope,
     namespace: &Str,
@@ -52,7 +52,7 @@ fn virtual_address(
     };
     let row = VirtualAddress {
         service: PeeredName { service_name, peer: scope.peer.clone() },
-        number: free_number(tx)?,
+        number: allocate_number(tx)?,
         manual: Vec::new(),
         create_index: 0,
         modify_index: 0,
@@ -63,7 +63,7 @@ fn virtual_address(
 }
 
 /// Allocates an unused address number, preferring freed ones.
-fn free_number(tx: &mut Transaction<'_>) -> Option<u32> {
+fn allocate_number(tx: &mut Transaction<'_>) -> Option<u32> {
     let all = Key::of(&[]);
     let free = tx.store.free_virtual_addresses.range(&all).next();
     if let Some(key) = free.map(|(key, _)| key.clone()) {
@@ -87,7 +87,7 @@ pub(super) fn tag_virtual_addresses(
         return;
     }
     if let Some(name) = destination(service).filter(|name| !name.is_empty()).cloned() {
-        if let Some(address) = virtual_address(tx, scope, &service.namespace, &name) {
+        if let Some(address) = get_or_allocate(tx, scope, &service.namespace, &name) {
             let address = address.to_string().into();
             let address = ServiceAddress { address, port: service.port };
             service.tagged_addresses.insert(VIRTUAL_ADDRESS.into(), address);
@@ -99,9 +99,11 @@ pub(super) fn tag_virtual_addresses(
         let tenancy = Tenancy { partition, namespace };
         let key = config_key(&tenancy, TERMINATING_GATEWAY, &service.service);
         let entry = tx.store.config.get(&key).cloned();
-        for linked in entry.iter().flat_map(|entry| linked(entry)).collect::<Vec<_>>() {
-            let tag = format!("{VIRTUAL_ADDRESS}:{linked}").into();
-            if let Some(address) = address_of_ours(tx, &linked) {
+        for linked_service in
+            entry.iter().flat_map(|entry| linked_services(entry)).collect::<Vec<_>>()
+        {
+            let tag = format!("{VIRTUAL_ADDRESS}:{linked_service}").into();
+            if let Some(address) = get_or_allocate_local(tx, &linked_service) {
                 let address = address.to_string().into();
                 service.tagged_addresses.insert(tag, ServiceAddress { address, port: 0 });
             }
@@ -109,16 +111,16 @@ pub(super) fn tag_virtual_addresses(
     }
 }
 
-pub(super) fn address_of_ours(
+pub(super) fn get_or_allocate_local(
     tx: &mut Transaction<'_>,
     ServiceId { tenancy, name }: &ServiceId,
 ) -> Option<Ipv4Addr> {
-    virtual_address(tx, &Scope::local(&tenancy.partition), &tenancy.namespace, name)
+    get_or_allocate(tx, &Scope::local(&tenancy.partition), &tenancy.namespace, name)
 }
 
 /// Imports a virtual IP from another cluster's archive. An out-of-range address is skipped, and the
 /// service gets a new one.
-pub(super) fn keep_virtual_address(tx: &mut Transaction<'_>, row: VirtualAddress) {
+pub(super) fn import_virtual_address(tx: &mut Transaction<'_>, row: VirtualAddress) {
     let PeeredName { service_name: ServiceName { name, namespace, partition }, peer } =
         &row.service;
     let scope = Scope::peer(partition, peer);
@@ -132,14 +134,14 @@ pub(super) fn keep_virtual_address(tx: &mut Transaction<'_>, row: VirtualAddress
 }
 
 /// Frees the virtual IPs that were needed only by a removed or changed instance.
-pub(super) fn free_virtual_addresses_of(
+pub(super) fn free_instance_addresses(
     tx: &mut Transaction<'_>,
     scope: &Scope,
-    gone: &NodeService,
+    removed: &NodeService,
 ) {
-    let names = [Some(&gone.service), destination(gone)];
+    let names = [Some(&removed.service), destination(removed)];
     for name in names.into_iter().flatten() {
-        free_virtual_address(tx, scope, &gone.namespace, name);
+        free_virtual_address(tx, scope, &removed.namespace, name);
     }
 }
 
@@ -167,28 +169,28 @@ pub(super) fn put_manual(
     tenancy: &Tenancy,
     service: &Str,
     addresses: &[Str],
-) -> Result<Reply, Refusal> {
-    let addresses = VirtualAddress::manual_of(addresses)?;
+) -> Result<Reply, ApplyError> {
+    let addresses = VirtualAddress::normalise_manual(addresses)?;
     let scope = Scope::local(&tenancy.partition);
-    let own = name_prefix(&scope, &tenancy.namespace, service);
-    let Some(row) = tx.store.virtual_addresses.get(&own).cloned() else {
+    let service_key = name_prefix(&scope, &tenancy.namespace, service);
+    let Some(row) = tx.store.virtual_addresses.get(&service_key).cloned() else {
         return Ok(Reply::Reassigned(None));
     };
     let in_partition = Key::of(&[&tenancy.partition]);
-    let has_one = |row: &VirtualAddress| row.manual.iter().any(|one| addresses.contains(one));
+    let overlaps = |row: &VirtualAddress| row.manual.iter().any(|item| addresses.contains(item));
     let others = tx.store.virtual_addresses.range(&in_partition);
-    let others = others.filter(|(key, row)| **key != own && has_one(&row.value));
+    let others = others.filter(|(key, row)| **key != service_key && overlaps(&row.value));
     let others: Vec<(Key, VirtualAddress)> =
         others.map(|(key, row)| (key.clone(), VirtualAddress::clone(&row.value))).collect();
-    let mut lost = Vec::new();
+    let mut unassigned_from = Vec::new();
     for (key, mut other) in others {
-        other.manual.retain(|one| !addresses.contains(one));
-        lost.push(other.service.clone());
+        other.manual.retain(|item| !addresses.contains(item));
+        unassigned_from.push(other.service.clone());
         tx.put_row(|store| &mut store.virtual_addresses, key, other);
     }
     let row = VirtualAddress { manual: addresses, ..VirtualAddress::clone(&row) };
-    tx.put_row(|store| &mut store.virtual_addresses, own, row);
-    Ok(Reply::Reassigned(Some(lost)))
+    tx.put_row(|store| &mut store.virtual_addresses, service_key, row);
+    Ok(Reply::Reassigned(Some(unassigned_from)))
 }
 
 /// Returns `true` if the service has an instance, a proxy, or a config entry that references it.
@@ -204,33 +206,33 @@ fn needs_virtual_address(store: &Store, scope: &Scope, namespace: &Str, name: &S
     let has_entry = |kind: &&str| store.config.get(&config_key(&tenancy, kind, name)).is_some();
     let is_linked = || {
         let service = ServiceId { tenancy: tenancy.clone(), name: name.clone() };
-        let config = config_law::config_view(store);
+        let config = config_validation::config_view(store);
         let gateways = config.leading_to(TERMINATING_GATEWAY, &service).into_iter();
-        let mut linked = gateways.flat_map(behind_gateway);
-        linked.any(|one| one.tenancy == tenancy && one.name.eq_ignore_ascii_case(name))
+        let mut linked_services = gateways.flat_map(gateway_service_ids);
+        linked_services.any(|item| item.tenancy == tenancy && item.name.eq_ignore_ascii_case(name))
     };
-    scope.is_local() && (KINDS.iter().any(has_entry) || is_linked())
+    scope.is_local() && (SERVICE_ENTRY_KINDS.iter().any(has_entry) || is_linked())
 }
 
-pub(super) fn id_of(entry: &ConfigEntry) -> ServiceId {
-    let place = entry.tenancy();
-    let (partition, namespace) = (place.partition().clone(), place.namespace().clone());
+pub(super) fn entry_service_id(entry: &ConfigEntry) -> ServiceId {
+    let tenancy = entry.tenancy();
+    let (partition, namespace) = (tenancy.partition().clone(), tenancy.namespace().clone());
     ServiceId { tenancy: Tenancy { partition, namespace }, name: entry.name().clone() }
 }
 
 /// Returns the services that need a virtual IP because of this entry.
-pub(super) fn spoken_of(entry: &ConfigEntry) -> Vec<ServiceId> {
-    let id = id_of(entry);
-    let is_one = &*id.name != ANY_SERVICE && &*id.tenancy.namespace != ALL_NAMESPACES;
-    match KINDS.contains(&entry.kind()) && is_one {
+pub(super) fn referenced_services(entry: &ConfigEntry) -> Vec<ServiceId> {
+    let id = entry_service_id(entry);
+    let is_exact = &*id.name != ANY_SERVICE && &*id.tenancy.namespace != ALL_NAMESPACES;
+    match SERVICE_ENTRY_KINDS.contains(&entry.kind()) && is_exact {
         true => vec![id],
-        false => linked(entry),
+        false => linked_services(entry),
     }
 }
 
 /// Returns the non-wildcard services of a terminating gateway entry.
-fn linked(entry: &ConfigEntry) -> Vec<ServiceId> {
-    let mut linked = behind_gateway(entry);
-    linked.retain(|to| entry.kind() == TERMINATING_GATEWAY && &*to.name != ANY_SERVICE);
-    linked
+fn linked_services(entry: &ConfigEntry) -> Vec<ServiceId> {
+    let mut linked_services = gateway_service_ids(entry);
+    linked_services.retain(|to| entry.kind() == TERMINATING_GATEWAY && &*to.name != ANY_SERVICE);
+    linked_services
 }

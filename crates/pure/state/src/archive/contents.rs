@@ -3,10 +3,10 @@
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::{Archive, ArchiveError, OFFICIAL, rows};
+use super::{Archive, ArchiveError, CONSUL_VERSION, rows};
 use crate::{
     Key, Store,
-    official::{self, Records, kinds},
+    consul_snapshot::{self, Records, kinds},
     table::Row,
     tables::tables,
 };
@@ -25,16 +25,17 @@ pub struct Record {
 }
 
 impl Record {
-    fn of<V: Serialize>(kind: &'static str, key: &Key, row: &Row<V>) -> Self {
+    fn from_row<V: Serialize>(kind: &'static str, key: &Key, row: &Row<V>) -> Self {
         let stored = crate::msgpack::write(Vec::new(), &(key, row.index, &row.value));
         let parts = key.parts();
         // Secrets fail to serialize to human-readable formats.
-        let shown = serde_json::to_value(&row.value).unwrap_or_else(|_| json!("has a secret"));
+        let displayable =
+            serde_json::to_value(&row.value).unwrap_or_else(|_| json!("has a secret"));
         Self {
             kind,
             size: stored.map_or(0, |bytes| bytes.len() as u64),
             key: if kind == "kv" { parts.last().cloned() } else { None },
-            data: json!({"Key": parts, "Index": row.index, "Row": shown}),
+            data: json!({"Key": parts, "Index": row.index, "Row": displayable}),
         }
     }
 }
@@ -44,7 +45,7 @@ macro_rules! records {
         impl Store {
             pub(super) fn each_record(&self, mut see: impl FnMut(Record)) {
                 $(for (key, row) in &self.$table.rows {
-                    see(Record::of(stringify!($table), key, row));
+                    see(Record::from_row(stringify!($table), key, row));
                 })*
             }
         }
@@ -54,8 +55,8 @@ macro_rules! records {
 tables!(records);
 
 /// Converts a Consul record to JSON, redacting secrets.
-fn shown(kind: u8, value: &official::Value<'_>) -> Value {
-    let message = || official::Message::read(value.bytes()?).ok();
+fn displayable(kind: u8, value: &consul_snapshot::Value<'_>) -> Value {
+    let message = || consul_snapshot::Message::read(value.bytes()?).ok();
     match kind {
         kinds::PEERING => message().map(|row| json!({"ID": row.text(1), "Name": row.text(2)})),
         kinds::PEERING_BUNDLE => {
@@ -69,24 +70,24 @@ fn shown(kind: u8, value: &official::Value<'_>) -> Value {
 
 impl Archive {
     /// Calls `visit` for each row, in constant memory.
-    pub fn each_record(&self, mut see: impl FnMut(Record)) -> Result<(), ArchiveError> {
+    pub fn each_record(&self, mut visit: impl FnMut(Record)) -> Result<(), ArchiveError> {
         match self.meta.version {
-            OFFICIAL => self.each_consul_record(&mut see),
-            _ => rows::each_record(&*self.state, &mut see),
+            CONSUL_VERSION => self.each_consul_record(&mut visit),
+            _ => rows::each_record(&*self.state, &mut visit),
         }
     }
 
-    fn each_consul_record(&self, see: &mut dyn FnMut(Record)) -> Result<(), ArchiveError> {
+    fn each_consul_record(&self, visit: &mut dyn FnMut(Record)) -> Result<(), ArchiveError> {
         let mut records = Records::open(&*self.state)?;
         // Consul counts the header toward the first row's size.
         let mut header = records.header_size;
         while let Some((kind, encoded)) = records.read_next()? {
-            let value = official::decode(encoded)?;
-            let key = value.get("Key").and_then(official::Value::bytes);
+            let value = consul_snapshot::decode(encoded)?;
+            let key = value.get("Key").and_then(consul_snapshot::Value::bytes);
             let key = key.filter(|_| kind == kinds::KEY);
             let key = key.map(|key| String::from_utf8_lossy(key).into_owned());
             let size = 1 + encoded.len() as u64 + std::mem::take(&mut header);
-            see(Record { kind: kinds::name(kind), size, key, data: shown(kind, &value) });
+            visit(Record { kind: kinds::name(kind), size, key, data: displayable(kind, &value) });
         }
         Ok(())
     }

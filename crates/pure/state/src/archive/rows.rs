@@ -4,8 +4,8 @@ use std::io;
 
 use super::Record;
 use crate::{
-    APPLY_VERSION, ArchiveError, ArchiveSource, FORMAT, Store, framing::Values, official::Value,
-    tables::tables,
+    APPLY_VERSION, ArchiveError, ArchiveSource, FORMAT, Store, consul_snapshot::Value,
+    framing::Values, tables::tables,
 };
 
 /// Size at which a batch of rows is decoded, in bytes.
@@ -22,16 +22,16 @@ tables!(table_names);
 /// Calls `visit` for each row of `state`, in file order.
 pub(super) fn each_record(
     state: &dyn ArchiveSource,
-    see: &mut dyn FnMut(Record),
+    visit: &mut dyn FnMut(Record),
 ) -> Result<(), ArchiveError> {
     let mut values = Values::new(state.open().map_err(unreadable)?);
     for _ in 0..values.enter_map().map_err(unreadable)? {
         let field = field_name(&mut values)?;
-        let newest = match &*field {
+        let max_supported = match &*field {
             "format" => u64::from(FORMAT),
             "apply_version" => u64::from(APPLY_VERSION),
             table if TABLES.contains(&table) => {
-                each_of_table(&mut values, table, see)?;
+                each_table_record(&mut values, table, visit)?;
                 continue;
             }
             _ => {
@@ -39,17 +39,17 @@ pub(super) fn each_record(
                 continue;
             }
         };
-        if scalar(&mut values, |value| value.number())? > newest {
+        if scalar(&mut values, |value| value.number())? > max_supported {
             return Err(ArchiveError::Newer);
         }
     }
     Ok(())
 }
 
-fn each_of_table(
+fn each_table_record(
     values: &mut Values<'_>,
     table: &str,
-    see: &mut dyn FnMut(Record),
+    visit: &mut dyn FnMut(Record),
 ) -> Result<(), ArchiveError> {
     for _ in 0..values.enter_map().map_err(unreadable)? {
         if field_name(values)? != "rows" {
@@ -65,9 +65,9 @@ fn each_of_table(
                 count += 1;
             }
             // Loading a store also derives rows of other tables.
-            store_of(table, count, &rows)?.each_record(|record| {
+            decode_batch(table, count, &rows)?.each_record(|record| {
                 if record.kind == table {
-                    see(record);
+                    visit(record);
                 }
             });
         }
@@ -77,7 +77,7 @@ fn each_of_table(
 
 /// Decodes `count` rows as a snapshot that has only this table. That reuses the snapshot's
 /// decoder: a second instantiation for all row types would add minutes of compile time.
-fn store_of(table: &str, count: u32, rows: &[u8]) -> Result<Store, ArchiveError> {
+fn decode_batch(table: &str, count: u32, rows: &[u8]) -> Result<Store, ArchiveError> {
     let snapshot: [&[u8]; 6] = [
         b"\x81\xdb",
         &(table.len() as u32).to_be_bytes(),
@@ -86,7 +86,7 @@ fn store_of(table: &str, count: u32, rows: &[u8]) -> Result<Store, ArchiveError>
         &count.to_be_bytes(),
         rows,
     ];
-    Store::read_snapshot(&snapshot.concat()).map_err(ArchiveError::unreadable)
+    Store::read_snapshot(&snapshot.concat()).map_err(ArchiveError::from_snapshot_error)
 }
 
 fn field_name(values: &mut Values<'_>) -> Result<String, ArchiveError> {
@@ -105,5 +105,5 @@ fn scalar<T>(
 }
 
 fn unreadable(error: io::Error) -> ArchiveError {
-    ArchiveError::of_rows(&error)
+    ArchiveError::from_row_error(&error)
 }

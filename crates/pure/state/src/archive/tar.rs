@@ -12,7 +12,7 @@ use tar::{EntryType, Header};
 const BLOCK: usize = 512;
 
 /// Parsed header of a tar member.
-pub(super) struct Head {
+pub(super) struct MemberHeader {
     pub(super) name: String,
     pub(super) size: u64,
     /// `false` for directories and extended headers.
@@ -20,7 +20,7 @@ pub(super) struct Head {
 }
 
 /// Reads the next member's header. Returns `None` at the end marker.
-pub(super) fn next(from: &mut impl Read) -> io::Result<Option<Head>> {
+pub(super) fn next(from: &mut impl Read) -> io::Result<Option<MemberHeader>> {
     let mut block = [0; BLOCK];
     from.read_exact(&mut block)?;
     if block == [0; BLOCK] {
@@ -28,7 +28,7 @@ pub(super) fn next(from: &mut impl Read) -> io::Result<Option<Head>> {
     }
     let header = Header::from_byte_slice(&block);
     let name = header.as_old().name.split(|byte| *byte == 0).next().unwrap_or_default();
-    Ok(Some(Head {
+    Ok(Some(MemberHeader {
         // Hand-made archives often prefix names with `./`.
         name: String::from_utf8_lossy(name).trim().trim_start_matches("./").to_owned(),
         size: header.entry_size().map_err(|_| io::Error::from(io::ErrorKind::InvalidData))?,

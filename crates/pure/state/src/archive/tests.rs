@@ -78,48 +78,48 @@ fn archive_round_trips() {
 #[test]
 fn restore_replaces_state_and_never_lowers_index() {
     for (old, new) in [(100, 9), (9, 100)] {
-        let mut here = store(old, "old");
-        let before = keys(&here).1;
-        let reply = restore(&mut here, old + 1, &store(new, "new"), 50);
-        let (restored, index) = keys(&here);
+        let mut target = store(old, "old");
+        let before = keys(&target).1;
+        let reply = restore(&mut target, old + 1, &store(new, "new"), 50);
+        let (restored, index) = keys(&target);
         assert_eq!(restored, ["new"]);
         assert_eq!(reply, Reply::Index(index));
         assert!(index > before.max(new), "{index}");
-        assert_eq!(here.restored_at(), index);
+        assert_eq!(target.restored_at(), index);
         // Log indexes continue from their pre-restore value.
-        apply(&mut here, old + 99, put("next", ""));
-        assert_eq!(keys(&here).0, ["new", "next"]);
-        assert!(keys(&here).1 > index);
-        let again = Store::read_snapshot(&here.write_snapshot().unwrap()).unwrap();
-        assert_eq!(keys(&again), keys(&here));
+        apply(&mut target, old + 99, put("next", ""));
+        assert_eq!(keys(&target).0, ["new", "next"]);
+        assert!(keys(&target).1 > index);
+        let again = Store::read_snapshot(&target.write_snapshot().unwrap()).unwrap();
+        assert_eq!(keys(&again), keys(&target));
     }
 }
 
 #[test]
 fn restore_with_missing_parts_changes_nothing() {
-    let mut here = store(5, "old");
-    let before = keys(&here);
+    let mut target = store(5, "old");
+    let before = keys(&target);
     let command = Command::Restore { restore: "r".into(), parts: 3, node_grace: 0 };
-    let Reply::Refused(refusal) = apply(&mut here, 6, command) else { panic!("not refused") };
-    assert_eq!(refusal.to_string(), "nothing was restored: another restore has begun meanwhile");
-    assert_eq!(keys(&here), before);
+    let Reply::Rejected(error) = apply(&mut target, 6, command) else { panic!("not refused") };
+    assert_eq!(error.to_string(), "nothing was restored: another restore has begun meanwhile");
+    assert_eq!(keys(&target), before);
 }
 
 #[test]
 fn invalid_archives_give_one_line_errors() {
-    let said = |bytes: &[u8]| Archive::read(bytes).unwrap_err().to_string();
+    let error_text = |bytes: &[u8]| Archive::read(bytes).unwrap_err().to_string();
     let whole = archive(&store(1, "a"));
-    assert_eq!(said(b""), "not a snapshot archive: it is empty");
-    assert_eq!(said(b"nope"), "not a snapshot archive: it is not compressed with gzip");
+    assert_eq!(error_text(b""), "not a snapshot archive: it is empty");
+    assert_eq!(error_text(b"nope"), "not a snapshot archive: it is not compressed with gzip");
     let truncated = "the archive is truncated: copy or save it again";
-    assert_eq!(said(&whole[..whole.len() - 1]), truncated);
-    assert_eq!(said(&whole[..40]), truncated);
+    assert_eq!(error_text(&whole[..whole.len() - 1]), truncated);
+    assert_eq!(error_text(&whole[..40]), truncated);
     let foreign = "not a snapshot archive: unexpected file \"etc/passwd\" in it";
-    assert_eq!(said(&packed(&[("etc/passwd", b"x")])), foreign);
+    assert_eq!(error_text(&packed(&[("etc/passwd", b"x")])), foreign);
     let wrong = [("meta.json", &b"{}"[..]), ("state.bin", b""), ("SHA256SUMS", b"0  meta.json\n")];
     let damaged = "the archive is damaged: meta.json does not match its sum; copy or save it again";
-    assert_eq!(said(&packed(&wrong)), damaged);
-    assert_eq!(said(&packed(&wrong[..0])), "not a snapshot archive: it has no meta.json");
+    assert_eq!(error_text(&packed(&wrong)), damaged);
+    assert_eq!(error_text(&packed(&wrong[..0])), "not a snapshot archive: it has no meta.json");
 }
 
 #[test]
@@ -133,19 +133,20 @@ fn accepts_manually_repacked_archive() {
         tar::copy(&mut rest, head.size, &mut content).unwrap();
         content
     });
-    let by_hand =
+    let repacked =
         packed(&[("./SHA256SUMS", &sums), ("./state.bin", &state), ("./meta.json", &meta)]);
-    assert_eq!(keys(&Archive::read(&by_hand).unwrap().restored().unwrap().store).0, ["a"]);
+    assert_eq!(keys(&Archive::read(&repacked).unwrap().restored().unwrap().store).0, ["a"]);
 }
 
 #[test]
 fn oversized_archive_is_rejected_for_restore_only() {
-    let announcing = |size| {
+    let with_declared_size = |size| {
         let mut to = GzEncoder::new(Vec::new(), Compression::best());
         tar::begin(&mut to, STATE, size).unwrap();
         to.finish().unwrap()
     };
-    let (largest, larger) = (announcing(MAX_STATE_BYTES), announcing(MAX_STATE_BYTES + 1));
+    let (largest, larger) =
+        (with_declared_size(MAX_STATE_BYTES), with_declared_size(MAX_STATE_BYTES + 1));
     assert_eq!(Archive::read(&largest).unwrap_err(), ArchiveError::Truncated);
     assert_eq!(Archive::read(&larger).unwrap_err(), ArchiveError::TooLarge(8 << 30));
     assert_eq!(Archive::verify(&mut &larger[..]).unwrap_err(), ArchiveError::Truncated);
@@ -154,7 +155,10 @@ fn oversized_archive_is_rejected_for_restore_only() {
 #[test]
 fn metadata_and_padding_are_limited_too() {
     let error = Archive::read(&packed(&[(META, &vec![b' '; (1 << 20) + 1])])).unwrap_err();
-    assert_eq!(error, ArchiveError::Foreign("its meta.json has more than 1048576 bytes".into()));
+    assert_eq!(
+        error,
+        ArchiveError::NotAnArchive("its meta.json has more than 1048576 bytes".into())
+    );
     let limits = Limits { state: 1_000, unpacked: 2_000 };
     let error = verify::verify(&mut &packed(&[])[..], limits).unwrap_err();
     assert_eq!(error, ArchiveError::TooLarge(1_000));
@@ -175,10 +179,10 @@ fn highly_compressible_data_are_restored() {
     let bytes = archive(&saved);
     let read = Archive::read(&bytes).unwrap();
     assert!(read.meta().size > 300 * bytes.len() as u64, "{read:?} in {} bytes", bytes.len());
-    let mut here = Store::default();
-    restore(&mut here, 1, &read.restored().unwrap().store, 1_000);
-    assert_eq!(keys(&here).0, keys(&saved).0);
-    assert!(here.kv.rows.values().all(|row| row.value.value == [b'a'; 100_000]));
+    let mut target = Store::default();
+    restore(&mut target, 1, &read.restored().unwrap().store, 1_000);
+    assert_eq!(keys(&target).0, keys(&saved).0);
+    assert!(target.kv.rows.values().all(|row| row.value.value == [b'a'; 100_000]));
 }
 
 #[test]
@@ -200,26 +204,27 @@ fn inspection_streams_rows() {
     }
     let store = repetitive(30);
     let (state, position) = (store.write_snapshot().unwrap(), std::rc::Rc::default());
-    let meta = json!({"Version": OURS, "Size": state.len()}).to_string();
-    let archive = Archive::of(meta.as_bytes(), Counted(state, std::rc::Rc::clone(&position)));
-    let (mut shown, mut expected) = (Vec::new(), Vec::new());
-    let see = |record| {
-        assert!(position.get() < shown.len() * 100_100 + 500_000, "read too far ahead");
-        shown.push(record);
+    let meta = json!({"Version": NATIVE_VERSION, "Size": state.len()}).to_string();
+    let archive =
+        Archive::from_parts(meta.as_bytes(), Counted(state, std::rc::Rc::clone(&position)));
+    let (mut records, mut expected) = (Vec::new(), Vec::new());
+    let visit = |record| {
+        assert!(position.get() < records.len() * 100_100 + 500_000, "read too far ahead");
+        records.push(record);
     };
-    archive.unwrap().each_record(see).unwrap();
+    archive.unwrap().each_record(visit).unwrap();
     store.each_record(|record| expected.push(record));
-    assert!(shown.len() == 30 && shown == expected);
+    assert!(records.len() == 30 && records == expected);
 }
 
 #[test]
 fn inspection_matches_store_for_every_table() {
     let consul = include_bytes!("../../tests/archives/1.22-accepts.snap");
     let store = Archive::read(consul).unwrap().restored().unwrap().store;
-    let (mut shown, mut expected) = (Vec::new(), Vec::new());
-    Archive::read(&archive(&store)).unwrap().each_record(|record| shown.push(record)).unwrap();
+    let (mut records, mut expected) = (Vec::new(), Vec::new());
+    Archive::read(&archive(&store)).unwrap().each_record(|record| records.push(record)).unwrap();
     store.each_record(|record| expected.push(record));
-    assert_eq!(shown, expected);
+    assert_eq!(records, expected);
 }
 
 #[test]
@@ -231,8 +236,8 @@ fn rejects_archive_from_newer_release() {
     assert_eq!(read.each_record(drop), Err(ArchiveError::Newer));
     // Its rows need not be readable here.
     let state = rmp_serde::to_vec_named(&json!({"format": FORMAT + 1, "nodes": 7})).unwrap();
-    let meta = json!({"Version": OURS, "Size": state.len()}).to_string();
-    let read = Archive::of(meta.as_bytes(), state).unwrap();
+    let meta = json!({"Version": NATIVE_VERSION, "Size": state.len()}).to_string();
+    let read = Archive::from_parts(meta.as_bytes(), state).unwrap();
     assert_eq!(read.restored().unwrap_err(), ArchiveError::Newer);
     assert_eq!(read.each_record(drop), Err(ArchiveError::Newer));
 }
@@ -249,11 +254,11 @@ fn inspection_redacts_secrets() {
             bytes: model::Secret::new(b"hunter2".to_vec().into()),
         },
     );
-    let mut shown = Vec::new();
-    store.each_record(|record| shown.push(record));
-    let kinds: Vec<_> = shown.iter().map(|record| (record.kind, record.key.as_deref())).collect();
+    let mut records = Vec::new();
+    store.each_record(|record| records.push(record));
+    let kinds: Vec<_> = records.iter().map(|record| (record.kind, record.key.as_deref())).collect();
     assert_eq!(kinds, [("kv", Some("a/b")), ("restores", None)]);
-    assert_eq!(shown[1].data["Row"], "has a secret");
+    assert_eq!(records[1].data["Row"], "has a secret");
     let mut saved = Vec::new();
     Archive::read(&archive(&store)).unwrap().each_record(|record| saved.push(record.kind)).unwrap();
     assert_eq!(saved, ["kv"], "staged restore parts must not be archived");

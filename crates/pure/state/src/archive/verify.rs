@@ -27,21 +27,21 @@ struct Members {
 
 /// Checks the structure and the checksums of an archive, and returns its metadata.
 pub(super) fn verify(packed: &mut dyn Read, limits: Limits) -> Result<ArchiveMeta, ArchiveError> {
-    let broken = |error: io::Error| ArchiveError::broken(&error);
+    let broken = |error: io::Error| ArchiveError::from_io(&error);
     let mut magic = Vec::new();
     (&mut *packed).take(2).read_to_end(&mut magic).map_err(broken)?;
     if magic.is_empty() {
-        return Err(ArchiveError::Foreign("it is empty".into()));
+        return Err(ArchiveError::NotAnArchive("it is empty".into()));
     }
     if magic != GZIP_MAGIC {
-        return Err(ArchiveError::Foreign("it is not compressed with gzip".into()));
+        return Err(ArchiveError::NotAnArchive("it is not compressed with gzip".into()));
     }
     let mut plain = GzDecoder::new(magic.as_slice().chain(packed)).take(limits.unpacked);
     let members = Members::read(&mut plain, limits.state);
     // Drain the stream to reach gzip's trailing checksum: corruption takes precedence over errors
     // about the content.
     let drained = match members {
-        Ok(_) | Err(ArchiveError::Foreign(_)) => io::copy(&mut plain, &mut io::sink()),
+        Ok(_) | Err(ArchiveError::NotAnArchive(_)) => io::copy(&mut plain, &mut io::sink()),
         Err(_) => Ok(0),
     };
     if plain.limit() == 0 {
@@ -54,7 +54,7 @@ pub(super) fn verify(packed: &mut dyn Read, limits: Limits) -> Result<ArchiveMet
 impl Members {
     /// Reads to the end of the tar stream. Files other than the three are rejected.
     fn read(from: &mut impl Read, max_state: u64) -> Result<Self, ArchiveError> {
-        let broken = |error: io::Error| ArchiveError::broken(&error);
+        let broken = |error: io::Error| ArchiveError::from_io(&error);
         let mut members = Self::default();
         while let Some(head) = tar::next(from).map_err(broken)? {
             if !head.is_file {
@@ -63,7 +63,9 @@ impl Members {
             }
             let Some(name) = [META, STATE, SUMS].into_iter().find(|name| *name == head.name) else {
                 let name: String = head.name.escape_debug().take(60).collect();
-                return Err(ArchiveError::Foreign(format!("unexpected file \"{name}\" in it")));
+                return Err(ArchiveError::NotAnArchive(format!(
+                    "unexpected file \"{name}\" in it"
+                )));
             };
             let mut checksum = Checksum::default();
             if name == STATE {
@@ -75,8 +77,8 @@ impl Members {
                 tar::copy(from, head.size, &mut checksum).map_err(broken)?;
             } else {
                 if head.size > MAX_METADATA_BYTES {
-                    let why = format!("its {name} has more than {MAX_METADATA_BYTES} bytes");
-                    return Err(ArchiveError::Foreign(why));
+                    let reason = format!("its {name} has more than {MAX_METADATA_BYTES} bytes");
+                    return Err(ArchiveError::NotAnArchive(reason));
                 }
                 let mut content = Vec::new();
                 tar::copy(from, head.size, &mut content).map_err(broken)?;
@@ -84,7 +86,7 @@ impl Members {
                 *(if name == META { &mut members.meta } else { &mut members.sums }) = content;
             }
             if members.checksums.insert(name, checksum).is_some() {
-                return Err(ArchiveError::Foreign(format!("it has {name} twice")));
+                return Err(ArchiveError::NotAnArchive(format!("it has {name} twice")));
             }
         }
         Ok(members)
@@ -93,7 +95,7 @@ impl Members {
     fn check(mut self) -> Result<ArchiveMeta, ArchiveError> {
         let sums = String::from_utf8_lossy(&self.sums);
         let mut verified_size = |name: &str| {
-            let missing = || ArchiveError::Foreign(format!("it has no {name}"));
+            let missing = || ArchiveError::NotAnArchive(format!("it has no {name}"));
             let checksum = self.checksums.remove(name).ok_or_else(missing)?;
             let (size, hex) = (checksum.size, checksum.hex());
             let matches = sums.lines().any(|line| {

@@ -4,7 +4,7 @@ use std::io::{self, Write};
 
 use flate2::{Compression, write::GzEncoder};
 
-use super::{ArchiveMeta, META, OURS, STATE, SUMS, checksum::Checksum, tar};
+use super::{ArchiveMeta, META, NATIVE_VERSION, STATE, SUMS, checksum::Checksum, tar};
 use crate::{Store, TableId, table::Table};
 
 /// A version of the store whose size and checksum are known, ready to be written as an archive.
@@ -29,8 +29,13 @@ impl Store {
         let mut checksum = Checksum::default();
         store.write_snapshot_to(&mut checksum)?;
         let (index, size) = (self.index(), checksum.size);
-        let meta =
-            ArchiveMeta { version: OURS, id: format!("{term}-{index}-{now}"), index, term, size };
+        let meta = ArchiveMeta {
+            version: NATIVE_VERSION,
+            id: format!("{term}-{index}-{now}"),
+            index,
+            term,
+            size,
+        };
         Ok(PreparedArchive { store, meta, state_checksum: checksum.hex() })
     }
 

@@ -3,7 +3,9 @@
 
 use model::{
     Str, Tenancy,
-    acl::{Access::Write, AuthMethod, BindingRule, Policy, Required, Resource, Right, Role, Token},
+    acl::{
+        Access::Write, AuthMethod, BindingRule, Permission, Policy, Required, Resource, Role, Token,
+    },
 };
 use serde::{Deserialize, Serialize};
 
@@ -23,10 +25,7 @@ pub enum AclCommand {
         create: bool,
     },
     /// Deletes a policy. Links to it are left dangling.
-    PolicyDelete {
-        tenancy: Tenancy,
-        id: Str,
-    },
+    PolicyDelete { tenancy: Tenancy, id: Str },
     /// Writes a role. Its links may have IDs or names.
     RolePut {
         /// The row; indexes in it are ignored.
@@ -35,10 +34,7 @@ pub enum AclCommand {
         create: bool,
     },
     /// Deletes a role. Links to it are left dangling.
-    RoleDelete {
-        tenancy: Tenancy,
-        id: Str,
-    },
+    RoleDelete { tenancy: Tenancy, id: Str },
     /// Writes a token. Links may use IDs or names. For a login, dangling links are dropped and a
     /// token without permissions is rejected.
     TokenPut {
@@ -53,7 +49,8 @@ pub enum AclCommand {
         accessor: Str,
         /// Fingerprint of the caller's secret, to prevent a token from deleting itself.
         #[serde(default)]
-        asked_with: Option<Str>,
+        #[serde(rename = "asked_with")]
+        caller_fingerprint: Option<Str>,
     },
     /// Deletes the token of a login.
     Logout {
@@ -73,10 +70,7 @@ pub enum AclCommand {
     /// Writes an auth method.
     AuthMethodPut(AuthMethod),
     /// Deletes an auth method with its binding rules and tokens.
-    AuthMethodDelete {
-        tenancy: Tenancy,
-        name: Str,
-    },
+    AuthMethodDelete { tenancy: Tenancy, name: Str },
     /// Writes a binding rule.
     BindingRulePut {
         /// The row; indexes in it are ignored.
@@ -85,10 +79,7 @@ pub enum AclCommand {
         create: bool,
     },
     /// Deletes a binding rule.
-    BindingRuleDelete {
-        tenancy: Tenancy,
-        id: Str,
-    },
+    BindingRuleDelete { tenancy: Tenancy, id: Str },
 }
 
 impl AclCommand {
@@ -101,7 +92,7 @@ impl AclCommand {
             | Self::TokenDelete { tenancy, .. }
             | Self::AuthMethodDelete { tenancy, .. }
             | Self::BindingRuleDelete { tenancy, .. } => {
-                Right::to_all(Resource::Acl, Write, tenancy)
+                Permission::unnamed(Resource::Acl, Write, tenancy)
             }
             // Knowing the secret is sufficient.
             Self::Logout { .. } => Required::Nothing,
@@ -111,7 +102,7 @@ impl AclCommand {
             | Self::Bootstrap { .. }
             | Self::Expire
             | Self::AuthMethodPut(_)
-            | Self::BindingRulePut { .. } => Required::Duty,
+            | Self::BindingRulePut { .. } => Required::ServerOnly,
         }
     }
 }

@@ -10,13 +10,13 @@ fn apply(store: &mut Store, command: Value) {
     let index = store.index().max(1) + 1;
     let request_id = RequestId(index, 1);
     let applied = store.apply(index, &Envelope { format: FORMAT, now: 1, request_id, command });
-    assert!(!matches!(applied.reply, crate::Reply::Refused(_)), "{:?}", applied.reply);
+    assert!(!matches!(applied.reply, crate::Reply::Rejected(_)), "{:?}", applied.reply);
 }
 
 /// Registers an instance of `web` on its own node, locally or for a peer.
-fn register(store: &mut Store, node: &str, peer: &str, status: &str, more: &Value) {
+fn register(store: &mut Store, node: &str, peer: &str, status: &str, extra: &Value) {
     let mut service = json!({"ID": "web", "Service": "web", "PeerName": peer});
-    service.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+    service.as_object_mut().unwrap().extend(extra.as_object().unwrap().clone());
     apply(
         store,
         json!({"Register": {
@@ -30,13 +30,13 @@ fn register(store: &mut Store, node: &str, peer: &str, status: &str, more: &Valu
 
 fn prepare(store: &mut Store, name: &str, service: Value) {
     let id = format!("4f3e2d1c-0b9a-4887-9665-{:012}", store.index());
-    let mut wanted = json!({"Service": "web"});
-    wanted.as_object_mut().unwrap().extend(service.as_object().unwrap().clone());
-    let query = json!({"ID": id, "Name": name, "Service": wanted, "DNS": {"TTL": "7s"}});
+    let mut criteria = json!({"Service": "web"});
+    criteria.as_object_mut().unwrap().extend(service.as_object().unwrap().clone());
+    let query = json!({"ID": id, "Name": name, "Service": criteria, "DNS": {"TTL": "7s"}});
     apply(store, json!({"PreparedQueryPut": {"query": query, "create": true}}));
 }
 
-fn wanted(name: &str) -> Execution {
+fn execution(name: &str) -> Execution {
     Execution {
         partition: "default".into(),
         query: name.into(),
@@ -54,8 +54,8 @@ fn nodes(found: &Executed) -> Vec<&str> {
 }
 
 /// Returns the resulting node names, sorted.
-fn found(store: &Store, wanted: &Execution) -> Vec<String> {
-    let executed = Reader::new(store).execute(wanted, &|_| true).unwrap();
+fn found(store: &Store, execution: &Execution) -> Vec<String> {
+    let executed = Reader::new(store).execute(execution, &|_| true).unwrap();
     let mut names: Vec<String> = nodes(&executed).into_iter().map(str::to_owned).collect();
     names.sort();
     names
@@ -82,38 +82,38 @@ fn instances_are_chosen_by_health_tags_and_metadata() {
     {
         let name = format!("q{number}");
         prepare(&mut store, &name, service.clone());
-        assert_eq!(found(&store, &wanted(&name)), expected, "{service}");
+        assert_eq!(found(&store, &execution(&name)), expected, "{service}");
     }
-    assert_eq!(found(&store, &Execution { limit: 1, ..wanted("q0") }).len(), 1);
-    let nobody = Reader::new(&store).execute(&wanted("nobody"), &|_| true);
-    assert_eq!(nobody, Err(NoQuery::Unknown));
+    assert_eq!(found(&store, &Execution { limit: 1, ..execution("q0") }).len(), 1);
+    let unknown = Reader::new(&store).execute(&execution("nobody"), &|_| true);
+    assert_eq!(unknown, Err(QueryLookupError::Unknown));
 }
 
 #[test]
 fn the_nearest_instances_come_first() {
     let mut store = Store::default();
-    for (node, place) in [("a", 0.0), ("bb", 3.0), ("ccc", 1.0)] {
+    for (node, position) in [("a", 0.0), ("bb", 3.0), ("ccc", 1.0)] {
         register(&mut store, node, "", "passing", &json!({}));
-        let coordinate = json!({"Vec": [place, 0, 0, 0, 0, 0, 0, 0], "Height": 0});
+        let coordinate = json!({"Vec": [position, 0, 0, 0, 0, 0, 0, 0], "Height": 0});
         apply(&mut store, json!({"CoordinatesPut": [{"Node": node, "Coord": coordinate}]}));
     }
     register(&mut store, "dddd", "", "passing", &json!({}));
     prepare(&mut store, "far", json!({"Near": "bb"}));
     prepare(&mut store, "own", json!({"Near": "_agent"}));
     prepare(&mut store, "client", json!({"Near": "_ip"}));
-    let order = |wanted: &Execution| {
-        let found = Reader::new(&store).execute(wanted, &|_| true).unwrap();
+    let order = |execution: &Execution| {
+        let found = Reader::new(&store).execute(execution, &|_| true).unwrap();
         nodes(&found).join(" ")
     };
     for seed in 0..20 {
-        let wanted = |name: &str| Execution { seed, ..wanted(name) };
-        assert_eq!(order(&wanted("far")), "bb ccc a dddd");
-        assert_eq!(order(&wanted("own")), "a ccc bb dddd");
-        assert_eq!(order(&Execution { near: "ccc".into(), ..wanted("own") }), "ccc a bb dddd");
+        let execution = |name: &str| Execution { seed, ..execution(name) };
+        assert_eq!(order(&execution("far")), "bb ccc a dddd");
+        assert_eq!(order(&execution("own")), "a ccc bb dddd");
+        assert_eq!(order(&Execution { near: "ccc".into(), ..execution("own") }), "ccc a bb dddd");
         let address = Some([10, 0, 0, 3].into());
-        assert_eq!(order(&Execution { address, ..wanted("client") }), "ccc a bb dddd");
+        assert_eq!(order(&Execution { address, ..execution("client") }), "ccc a bb dddd");
         // The node has no coordinate, but its own instances still come first.
-        let near = Execution { near: "dddd".into(), ..wanted("own") };
+        let near = Execution { near: "dddd".into(), ..execution("own") };
         assert!(order(&near).starts_with("dddd"));
     }
 }
@@ -135,7 +135,7 @@ fn execution_cost_scales_with_results() {
         let query =
             json!({"ID": "x", "Service": {"Service": "web", "Near": "a"}, "Template": template});
         apply(&mut store, json!({"PreparedQueryPut": {"query": query, "create": true}}));
-        visits::of(|| assert_eq!(found(&store, &wanted("shop")), ["a", "b"]))
+        visits::of(|| assert_eq!(found(&store, &execution("shop")), ["a", "b"]))
     };
     // Coordinates, nodes and templates are 600 rows.
     assert!(visited(200) < 200);
@@ -148,17 +148,21 @@ fn fails_over_to_healthy_peers_first() {
     register(&mut store, "w", "west", "passing", &json!({}));
     let targets = json!([{"Datacenter": "dc9"}, {"Peer": "east"}, {"Peer": "West"}]);
     prepare(&mut store, "web", json!({"Failover": {"Targets": targets}}));
-    let execute = |store: &Store, is_well: &dyn Fn(&Scope) -> bool| {
-        let found = Reader::new(store).execute(&wanted("web"), is_well).unwrap();
+    let execute = |store: &Store, is_healthy: &dyn Fn(&Scope) -> bool| {
+        let found = Reader::new(store).execute(&execution("web"), is_healthy).unwrap();
         assert_eq!(found.ttl(), Some(Duration::from_secs(7)));
         (nodes(&found).join(" "), found.scope.peer.to_string(), found.failovers)
     };
-    let told = |node: &str, peer: &str, failovers| (node.to_owned(), peer.to_owned(), failovers);
-    assert_eq!(execute(&store, &|_| true), told("e", "east", 1));
-    assert_eq!(execute(&store, &|scope| &*scope.peer != "east"), told("w", "west", 1));
-    assert_eq!(execute(&store, &|_| false), told("e", "east", 1), "stale data is better than none");
+    let outcome = |node: &str, peer: &str, failovers| (node.to_owned(), peer.to_owned(), failovers);
+    assert_eq!(execute(&store, &|_| true), outcome("e", "east", 1));
+    assert_eq!(execute(&store, &|scope| &*scope.peer != "east"), outcome("w", "west", 1));
+    assert_eq!(
+        execute(&store, &|_| false),
+        outcome("e", "east", 1),
+        "stale data is better than none"
+    );
     register(&mut store, "a", "", "passing", &json!({}));
-    assert_eq!(execute(&store, &|_| true), told("a", "", 0));
+    assert_eq!(execute(&store, &|_| true), outcome("a", "", 0));
 }
 
 #[test]
@@ -168,12 +172,12 @@ fn results_are_filtered_by_acls() {
     register(&mut store, "a", "", "passing", &json!({}));
     prepare(&mut store, "web", json!({}));
     let execute = |rules: &str| {
-        let rights = Authorizer::new(Rules::parse(rules).unwrap(), DefaultPolicy::Deny);
-        let reader = Reader::with_rights(&store, &rights);
-        let found = reader.execute(&wanted("web"), &|_| true).unwrap();
-        (found.nodes.len(), reader.is_cut())
+        let authorizer = Authorizer::new(Rules::parse(rules).unwrap(), DefaultPolicy::Deny);
+        let reader = Reader::with_authorizer(&store, &authorizer);
+        let found = reader.execute(&execution("web"), &|_| true).unwrap();
+        (found.nodes.len(), reader.filtered_by_acls())
     };
     assert_eq!(execute(""), (0, true));
-    let sees = r#"service "web" { policy = "read" } node "a" { policy = "read" }"#;
-    assert_eq!(execute(sees), (1, false));
+    let read_rules = r#"service "web" { policy = "read" } node "a" { policy = "read" }"#;
+    assert_eq!(execute(read_rules), (1, false));
 }

@@ -85,7 +85,7 @@ impl Affected {
                 }
             }
             // A name appeared, disappeared or changed case, which changes the expansion of `*`.
-            TableId::ServiceNames => self.relisted.extend(name_in(&touched.key)),
+            TableId::ServiceNames => self.relisted.extend(service_from_key(&touched.key)),
             TableId::ServicesByName => {
                 self.add_name(part(2), part(3));
                 let (namespace, name) = (part(2).into(), part(3).to_lowercase().into());
@@ -95,11 +95,11 @@ impl Affected {
             TableId::ServicesByKind => self.gateways |= part(2) == MESH_GATEWAY,
             TableId::Checks => {
                 if let Some(check) = store.checks.get(&touched.key) {
-                    self.add_checked(store, partition, part(2), part(3), &check.service_id);
+                    self.add_check(store, partition, part(2), part(3), &check.service_id);
                 }
             }
             TableId::ChecksByInstance => {
-                self.add_checked(store, partition, part(2), part(3), part(4));
+                self.add_check(store, partition, part(2), part(3), part(4));
             }
             _ => {}
         }
@@ -123,7 +123,7 @@ impl Affected {
 
     /// Adds the services affected by a check. A node-level check affects every instance on the
     /// node.
-    fn add_checked(
+    fn add_check(
         &mut self,
         store: &Store,
         partition: &str,
@@ -165,11 +165,11 @@ fn gained_or_lost_proxies(
     let all_changed = |service: &&Key| {
         store.services_by_destination.range(service).all(|(key, _)| changed.contains(key))
     };
-    services.iter().filter(all_changed).filter_map(name_in).collect()
+    services.iter().filter(all_changed).filter_map(service_from_key).collect()
 }
 
 /// Extracts the service from a key built by [`crate::keys::name_prefix`].
-fn name_in(key: &Key) -> Option<QualifiedName> {
+fn service_from_key(key: &Key) -> Option<QualifiedName> {
     let [_, _, namespace, name] = key.parts_exact::<4>()?;
     Some(QualifiedName { namespace: namespace.into(), name: name.into() })
 }

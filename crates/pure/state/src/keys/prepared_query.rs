@@ -16,10 +16,10 @@ pub(crate) fn query_name_key(partition: &str, name: &str) -> Key {
 
 /// Primary and secondary index keys of a prepared query.
 pub(crate) struct QueryKeys {
-    pub(crate) own: Key,
+    pub(crate) primary: Key,
     pub(crate) by_name: Option<Key>,
     pub(crate) template: Option<Key>,
-    pub(crate) of_session: Option<Key>,
+    pub(crate) by_session: Option<Key>,
 }
 
 impl QueryKeys {
@@ -27,10 +27,10 @@ impl QueryKeys {
         let PreparedQuery { id, name, session, partition, .. } = query;
         let by_name = || query_name_key(partition, name);
         Self {
-            own: query_key(partition, id),
+            primary: query_key(partition, id),
             by_name: (!name.is_empty()).then(by_name),
             template: query.is_template().then(by_name),
-            of_session: (!session.is_empty())
+            by_session: (!session.is_empty())
                 .then(|| Key::of(&[partition, &fold(session), &fold(id)])),
         }
     }

@@ -19,21 +19,21 @@ pub(crate) fn session_prefix(tenancy: &Tenancy) -> Key {
 
 /// Primary and secondary index keys of a session.
 pub(crate) struct SessionKeys {
-    pub(crate) own: Key,
-    pub(crate) of_node: Key,
-    pub(crate) of_checks: Vec<Key>,
+    pub(crate) primary: Key,
+    pub(crate) by_node: Key,
+    pub(crate) by_check: Vec<Key>,
 }
 
 pub(crate) fn session_keys(session: &Session) -> SessionKeys {
     let Session { id, node, partition, namespace, .. } = session;
     let (id, node) = (fold(id), fold(node));
-    let of_check = |(of, check): (model::Str, &model::Str)| {
-        Key::of(&[partition, &node, &of, &fold(check), namespace, &id])
+    let check_index_key = |(check_namespace, check): (model::Str, &model::Str)| {
+        Key::of(&[partition, &node, &check_namespace, &fold(check), namespace, &id])
     };
     SessionKeys {
-        own: session_key(&session.tenancy(), &id),
-        of_node: Key::of(&[partition, &node, namespace, &id]),
-        of_checks: session.all_checks().map(of_check).collect(),
+        primary: session_key(&session.tenancy(), &id),
+        by_node: Key::of(&[partition, &node, namespace, &id]),
+        by_check: session.all_checks().map(check_index_key).collect(),
     }
 }
 
@@ -68,7 +68,7 @@ pub(crate) fn lock_key(entry: &KvEntry) -> Option<Key> {
 }
 
 /// Returns the index prefix of the locks that a session holds.
-pub(crate) fn locks_of(session: &Session) -> Key {
+pub(crate) fn session_locks_prefix(session: &Session) -> Key {
     Key::of(&[&session.partition, &session.namespace, &fold(&session.id)])
 }
 

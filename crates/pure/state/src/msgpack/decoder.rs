@@ -25,12 +25,12 @@ impl<'a> Decoder<'a> {
         Self { tokens, depth: 0 }
     }
 
-    fn enter(&mut self, left: u32) -> Result<Items<'_, 'a>, Error> {
+    fn enter(&mut self, remaining: u32) -> Result<Items<'_, 'a>, Error> {
         if self.depth >= MAX_DEPTH {
             return Err(Error::DepthLimitExceeded);
         }
         self.depth += 1;
-        Ok(Items { decoder: self, left })
+        Ok(Items { decoder: self, remaining })
     }
 
     fn array(&mut self) -> Result<Items<'_, 'a>, Error> {
@@ -168,7 +168,7 @@ impl<'de> Deserializer<'de> for &mut Decoder<'_> {
 struct Items<'d, 'a> {
     decoder: &'d mut Decoder<'a>,
     /// Number of elements, pairs or variant values that have not been read.
-    left: u32,
+    remaining: u32,
 }
 
 impl<'a> Items<'_, 'a> {
@@ -176,11 +176,11 @@ impl<'a> Items<'_, 'a> {
     fn read<T>(mut self, visit: impl FnOnce(&mut Self) -> Result<T, Error>) -> Result<T, Error> {
         let value = visit(&mut self);
         self.decoder.depth -= 1;
-        if self.left > 0 && value.is_ok() { Err(mismatch("fewer values")) } else { value }
+        if self.remaining > 0 && value.is_ok() { Err(mismatch("fewer values")) } else { value }
     }
 
     fn advance(&mut self) -> Option<&mut Decoder<'a>> {
-        self.left = self.left.checked_sub(1)?;
+        self.remaining = self.remaining.checked_sub(1)?;
         Some(self.decoder)
     }
 
@@ -201,7 +201,7 @@ impl<'de> de::SeqAccess<'de> for Items<'_, '_> {
     }
 
     fn size_hint(&self) -> Option<usize> {
-        Some(self.left as usize)
+        Some(self.remaining as usize)
     }
 }
 
@@ -220,7 +220,7 @@ impl<'de> de::MapAccess<'de> for Items<'_, '_> {
     }
 
     fn size_hint(&self) -> Option<usize> {
-        Some(self.left as usize)
+        Some(self.remaining as usize)
     }
 }
 

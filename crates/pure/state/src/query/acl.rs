@@ -9,7 +9,7 @@ use model::{
     Str, Tenancy,
     acl::{
         Access::{self, Read, Write},
-        AuthMethod, BindingRule, Names, Policy, Required, Resource, Right, Role, Token,
+        AuthMethod, BindingRule, Names, Permission, Policy, Required, Resource, Role, Token,
         fingerprint,
     },
 };
@@ -36,7 +36,7 @@ impl StoreQuery for PolicyList {
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
-        Right::to_all(Resource::Acl, Read, &self.tenancy)
+        Permission::unnamed(Resource::Acl, Read, &self.tenancy)
     }
 
     fn filter(&self) -> Filter<Self> {
@@ -61,7 +61,7 @@ impl StoreQuery for PolicyGet {
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
-        Right::to_all(Resource::Acl, Read, &self.tenancy)
+        Permission::unnamed(Resource::Acl, Read, &self.tenancy)
     }
 
     fn filter(&self) -> Filter<Self> {
@@ -86,7 +86,7 @@ impl StoreQuery for PolicyGetByName {
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
-        Right::to_all(Resource::Acl, Read, &self.tenancy)
+        Permission::unnamed(Resource::Acl, Read, &self.tenancy)
     }
 
     fn filter(&self) -> Filter<Self> {
@@ -112,7 +112,7 @@ impl StoreQuery for RoleList {
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
-        Right::to_all(Resource::Acl, Read, &self.tenancy)
+        Permission::unnamed(Resource::Acl, Read, &self.tenancy)
     }
 
     fn filter(&self) -> Filter<Self> {
@@ -137,7 +137,7 @@ impl StoreQuery for RoleGet {
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
-        Right::to_all(Resource::Acl, Read, &self.tenancy)
+        Permission::unnamed(Resource::Acl, Read, &self.tenancy)
     }
 
     fn filter(&self) -> Filter<Self> {
@@ -162,7 +162,7 @@ impl StoreQuery for RoleGetByName {
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
-        Right::to_all(Resource::Acl, Read, &self.tenancy)
+        Permission::unnamed(Resource::Acl, Read, &self.tenancy)
     }
 
     fn filter(&self) -> Filter<Self> {
@@ -187,7 +187,7 @@ impl StoreQuery for TokenList {
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
-        Right::to_all(Resource::Acl, Read, &self.tenancy)
+        Permission::unnamed(Resource::Acl, Read, &self.tenancy)
     }
 
     fn filter(&self) -> Filter<Self> {
@@ -212,7 +212,7 @@ impl StoreQuery for TokenGet {
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
-        Right::to_all(Resource::Acl, Read, &self.tenancy)
+        Permission::unnamed(Resource::Acl, Read, &self.tenancy)
     }
 
     fn filter(&self) -> Filter<Self> {
@@ -265,7 +265,7 @@ impl StoreQuery for TokenGetExpanded {
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
-        Right::to_all(Resource::Acl, Read, &self.tenancy)
+        Permission::unnamed(Resource::Acl, Read, &self.tenancy)
     }
 
     fn filter(&self) -> Filter<Self> {
@@ -291,7 +291,7 @@ impl StoreQuery for AuthMethodList {
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
-        Right::to_all(Resource::Acl, Read, &self.tenancy)
+        Permission::unnamed(Resource::Acl, Read, &self.tenancy)
     }
 
     fn filter(&self) -> Filter<Self> {
@@ -317,7 +317,7 @@ impl StoreQuery for AuthMethodGet {
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
-        Right::to_all(Resource::Acl, Read, &self.tenancy)
+        Permission::unnamed(Resource::Acl, Read, &self.tenancy)
     }
 
     fn filter(&self) -> Filter<Self> {
@@ -347,7 +347,7 @@ impl StoreQuery for BindingRuleList {
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
-        Right::to_all(Resource::Acl, Read, &self.tenancy)
+        Permission::unnamed(Resource::Acl, Read, &self.tenancy)
     }
 
     fn filter(&self) -> Filter<Self> {
@@ -372,7 +372,7 @@ impl StoreQuery for BindingRuleGet {
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
-        Right::to_all(Resource::Acl, Read, &self.tenancy)
+        Permission::unnamed(Resource::Acl, Read, &self.tenancy)
     }
 
     fn filter(&self) -> Filter<Self> {
@@ -404,14 +404,14 @@ pub struct ExpandedToken {
 
 /// An ACL object. Reading it requires `acl:read` in its tenancy; its secrets require `acl:write`.
 trait AclObject: Sized {
-    fn home(&self) -> Tenancy;
+    fn object_tenancy(&self) -> Tenancy;
 
     /// A copy without secrets; `None` for a type that has none.
     fn without_secrets(&self) -> Option<Self>;
 }
 
 impl AclObject for Policy {
-    fn home(&self) -> Tenancy {
+    fn object_tenancy(&self) -> Tenancy {
         self.tenancy()
     }
 
@@ -421,7 +421,7 @@ impl AclObject for Policy {
 }
 
 impl AclObject for Role {
-    fn home(&self) -> Tenancy {
+    fn object_tenancy(&self) -> Tenancy {
         self.tenancy()
     }
 
@@ -431,7 +431,7 @@ impl AclObject for Role {
 }
 
 impl AclObject for BindingRule {
-    fn home(&self) -> Tenancy {
+    fn object_tenancy(&self) -> Tenancy {
         self.tenancy()
     }
 
@@ -441,7 +441,7 @@ impl AclObject for BindingRule {
 }
 
 impl AclObject for Token {
-    fn home(&self) -> Tenancy {
+    fn object_tenancy(&self) -> Tenancy {
         self.tenancy()
     }
 
@@ -451,7 +451,7 @@ impl AclObject for Token {
 }
 
 impl AclObject for AuthMethod {
-    fn home(&self) -> Tenancy {
+    fn object_tenancy(&self) -> Tenancy {
         self.tenancy()
     }
 
@@ -463,21 +463,21 @@ impl AclObject for AuthMethod {
 impl AclFilter<'_> {
     pub(super) fn has_acl_access(&self, access: Access, tenancy: Tenancy) -> bool {
         let (resource, names) = (Resource::Acl, Names::Unnamed);
-        self.authorizer.allows(&Right { resource, access, names, tenancy })
+        self.authorizer.allows(&Permission { resource, access, names, tenancy })
     }
 
     fn objects<T: AclObject>(&self, rows: Vec<Arc<T>>) -> Vec<Arc<T>> {
-        let visible = self.retain(rows, |row| self.has_acl_access(Read, row.home()));
+        let visible = self.retain(rows, |row| self.has_acl_access(Read, row.object_tenancy()));
         visible.into_iter().map(|row| self.redact(row)).collect()
     }
 
     fn object<T: AclObject>(&self, row: Option<Arc<T>>) -> Option<Arc<T>> {
-        self.retain_one(row, |row| self.has_acl_access(Read, row.home()))
+        self.retain_one(row, |row| self.has_acl_access(Read, row.object_tenancy()))
             .map(|row| self.redact(row))
     }
 
     fn redact<T: AclObject>(&self, row: Arc<T>) -> Arc<T> {
-        if self.has_acl_access(Write, row.home()) {
+        if self.has_acl_access(Write, row.object_tenancy()) {
             return row;
         }
         row.without_secrets().map_or(row, Arc::new)

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use model::{
     AutopilotConfig, Tenancy,
-    acl::{Access::Read, Required, Resource, Right},
+    acl::{Access::Read, Permission, Required, Resource},
 };
 use serde::{Deserialize, Serialize};
 
@@ -25,7 +25,7 @@ impl StoreQuery for AutopilotGet {
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
-        Right::to_all(Resource::Operator, Read, &Tenancy::default())
+        Permission::unnamed(Resource::Operator, Read, &Tenancy::default())
     }
 
     fn filter(&self) -> Filter<Self> {

@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use model::{
     CheckServiceNode, HealthCheck, Node, NodeService, Scope, Str, Tenancy,
-    acl::{Access::Read, Required, Resource, Right},
+    acl::{Access::Read, Permission, Required, Resource},
     tenancy::ALL_NAMESPACES,
 };
 use serde::{Deserialize, Serialize};
@@ -182,7 +182,7 @@ impl StoreQuery for ServiceQuery {
     const CACHEABLE: bool = true;
 
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
-        reader.reached_instances(self)
+        reader.instances_with_gateways(self)
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
@@ -191,7 +191,8 @@ impl StoreQuery for ServiceQuery {
         }
         // The proxies have other names, so filtering them would not protect the service.
         let (partition, namespace) = (self.scope.partition.clone(), self.namespace.clone());
-        Right::to(Resource::Service, Read, &Tenancy { partition, namespace }, &self.name).quietly()
+        Permission::named(Resource::Service, Read, &Tenancy { partition, namespace }, &self.name)
+            .concealed()
     }
 
     fn filter(&self) -> Filter<Self> {
@@ -347,8 +348,8 @@ impl AclFilter<'_> {
     ) -> BTreeMap<Str, Vec<Str>> {
         let total = names.len();
         let is_one_local_namespace = scope.is_local() && &**namespace != ALL_NAMESPACES;
-        if is_one_local_namespace && self.authorizer.sees_nodes_of(scope, namespace) {
-            names.retain(|name, _| self.authorizer.sees_service(scope, namespace, name));
+        if is_one_local_namespace && self.authorizer.can_read_all_nodes_in(scope, namespace) {
+            names.retain(|name, _| self.authorizer.can_read_service(scope, namespace, name));
         } else {
             names.clear();
             for row in self.visible(self.reader.all_instances(scope, namespace)) {
@@ -360,7 +361,7 @@ impl AclFilter<'_> {
                 tags.dedup();
             }
         }
-        self.reader.cut(names.len() < total);
+        self.reader.mark_filtered(names.len() < total);
         names
     }
 }

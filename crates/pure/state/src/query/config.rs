@@ -6,15 +6,15 @@ use model::{
     ConfigEntry, Scope, ServiceExport, Str, Tenancy,
     acl::{
         Access::{Read, Write},
-        Required, Resource, Right,
+        Permission, Required, Resource,
     },
-    config_entry::{EntryKind, ServiceIntentions, rights::to_read as to_read_entry},
+    config_entry::{EntryKind, ServiceIntentions, permissions::to_read as to_read_entry},
     intention::Service,
     tenancy::ALL_NAMESPACES,
 };
 use serde::{Deserialize, Serialize};
 
-use super::{AclFilter, Filter, KeyListPolicy, StoreQuery, visibility::to_read};
+use super::{AclFilter, Filter, KeyListPolicy, StoreQuery, visibility::read_permission};
 use crate::{
     Key, Reader,
     exports::Exported,
@@ -68,7 +68,7 @@ impl StoreQuery for ConfigEntryList {
     }
 
     fn filter(&self) -> Filter<Self> {
-        Filter::<Self>::with(|_, rows, acl| acl.retain(rows, |entry| acl.shows_entry(entry)))
+        Filter::<Self>::with(|_, rows, acl| acl.retain(rows, |entry| acl.is_entry_visible(entry)))
     }
 }
 
@@ -140,7 +140,7 @@ impl StoreQuery for ExportedServices {
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
-        Right::to_all(Resource::Mesh, Read, &Tenancy::of_partition(&self.partition))
+        Permission::unnamed(Resource::Mesh, Read, &Tenancy::of_partition(&self.partition))
     }
 
     fn filter(&self) -> Filter<Self> {
@@ -171,7 +171,9 @@ impl StoreQuery for ExportedToPeer {
     }
 
     fn filter(&self) -> Filter<Self> {
-        Filter::<Self>::with(|_, rows, acl| acl.retain(rows, |row| acl.shows_exported(row)))
+        Filter::<Self>::with(|_, rows, acl| {
+            acl.retain(rows, |row| acl.is_exported_service_visible(row))
+        })
     }
 }
 
@@ -198,48 +200,58 @@ impl StoreQuery for ServiceExportList {
     }
 
     fn filter(&self) -> Filter<Self> {
-        Filter::<Self>::with(|_, rows, acl| acl.retain(rows, |row| acl.shows_export(row)))
+        Filter::<Self>::with(|_, rows, acl| acl.retain(rows, |row| acl.is_export_visible(row)))
     }
 }
 
 impl AclFilter<'_> {
-    fn shows_entry(&self, entry: &ConfigEntry) -> bool {
-        let own = entry.tenancy();
-        let tenancy =
-            Tenancy { partition: own.partition().clone(), namespace: own.namespace().clone() };
+    fn is_entry_visible(&self, entry: &ConfigEntry) -> bool {
+        let entry_tenancy = entry.tenancy();
+        let tenancy = Tenancy {
+            partition: entry_tenancy.partition().clone(),
+            namespace: entry_tenancy.namespace().clone(),
+        };
         self.allows(&to_read_entry(&tenancy, entry.kind(), entry.name()))
     }
 
-    fn shows_exported(&self, row: &Exported) -> bool {
+    fn is_exported_service_visible(&self, row: &Exported) -> bool {
         let tenancy = Tenancy::of_partition(&row.partition);
-        self.allows(&Right::to_all(Resource::Mesh, Write, &tenancy))
-            || self.authorizer.sees_service(
+        self.allows(&Permission::unnamed(Resource::Mesh, Write, &tenancy))
+            || self.authorizer.can_read_service(
                 &Scope::local(&row.partition),
                 &row.namespace,
                 &row.service,
             )
     }
 
-    fn shows_export(&self, row: &ServiceExport) -> bool {
+    fn is_export_visible(&self, row: &ServiceExport) -> bool {
         let scope = Scope::local(&row.partition);
-        row.services.iter().all(|name| self.authorizer.sees_service(&scope, &row.namespace, name))
+        row.services
+            .iter()
+            .all(|name| self.authorizer.can_read_service(&scope, &row.namespace, name))
     }
 
     /// Keeps the entire entry if its destination is readable, else only the readable local sources.
     fn intentions(&self, row: Arc<ConfigEntry>) -> Option<Arc<ConfigEntry>> {
         let entry = ServiceIntentions::of(&row)?;
         let may_read = |partition: &Str, namespace: &Str, name: &Str| {
-            self.authorizer.allows(&to_read(Resource::Intention, partition, namespace, name))
+            self.authorizer.allows(&read_permission(
+                Resource::Intention,
+                partition,
+                namespace,
+                name,
+            ))
         };
         let tenancy = &entry.tenancy;
         if may_read(tenancy.partition(), tenancy.namespace(), &entry.name) {
             return Some(row);
         }
         let mut entry = entry.clone();
-        let or = |named: &Str, own: &Str| if named.is_empty() { own } else { named }.clone();
+        let or_default =
+            |named: &Str, fallback: &Str| if named.is_empty() { fallback } else { named }.clone();
         entry.sources = self.retain(entry.sources, |source| {
-            let partition = or(&source.partition, tenancy.partition());
-            let namespace = or(&source.namespace, tenancy.namespace());
+            let partition = or_default(&source.partition, tenancy.partition());
+            let namespace = or_default(&source.namespace, tenancy.namespace());
             source.peer.is_empty() && may_read(&partition, &namespace, &source.name)
         });
         (!entry.sources.is_empty()).then(|| Arc::new(ConfigEntry::ServiceIntentions(entry)))
@@ -268,7 +280,7 @@ impl Reader<'_> {
     pub(super) fn intentions_to(&self, services: &[Service]) -> Vec<Arc<ConfigEntry>> {
         let mut keys = BTreeSet::new();
         for Service { name, tenancy } in services {
-            let everywhere = Tenancy::everywhere(&tenancy.partition);
+            let everywhere = Tenancy::all_namespaces(&tenancy.partition);
             for (tenancy, name) in [(tenancy, &**name), (tenancy, "*"), (&everywhere, "*")] {
                 keys.insert(config_key(tenancy, "service-intentions", name));
             }

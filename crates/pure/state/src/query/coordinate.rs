@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use model::{
     NodeCoordinate, Scope, Str, Tenancy,
-    acl::{Access::Read, Required, Resource, Right},
+    acl::{Access::Read, Permission, Required, Resource},
 };
 use serde::{Deserialize, Serialize};
 
@@ -57,7 +57,7 @@ impl StoreQuery for NodeCoordinates {
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
-        Right::to(Resource::Node, Read, &Tenancy::of_partition(&self.partition), &self.node)
+        Permission::named(Resource::Node, Read, &Tenancy::of_partition(&self.partition), &self.node)
     }
 
     fn filter(&self) -> Filter<Self> {
@@ -71,8 +71,8 @@ impl Reader<'_> {
         partition: &str,
         node: &str,
     ) -> Vec<Arc<NodeCoordinate>> {
-        let of_node = coordinate_key(&Scope::local(partition), node, None);
-        let rows = self.range(&self.store.coordinates, &of_node);
+        let prefix = coordinate_key(&Scope::local(partition), node, None);
+        let rows = self.range(&self.store.coordinates, &prefix);
         rows.into_iter().map(|(_, row)| row.clone()).collect()
     }
 }

@@ -71,17 +71,17 @@ pub struct AclFilter<'r> {
 impl<'r> AclFilter<'r> {
     /// `None` if the reader is unrestricted.
     pub(super) fn of(reader: &'r Reader<'r>) -> Option<Self> {
-        Some(Self { reader, authorizer: reader.rights? })
+        Some(Self { reader, authorizer: reader.authorizer? })
     }
 
     pub(super) fn allows(&self, required: &Required) -> bool {
-        required.is_met(&Caller::ANONYMOUS, &|right| self.authorizer.allows(right))
+        required.is_met(&Caller::ANONYMOUS, &|permission| self.authorizer.allows(permission))
     }
 
     pub(super) fn retain<T>(&self, mut rows: Vec<T>, is_visible: impl Fn(&T) -> bool) -> Vec<T> {
         let total = rows.len();
         rows.retain(is_visible);
-        self.reader.cut(rows.len() < total);
+        self.reader.mark_filtered(rows.len() < total);
         rows
     }
 
@@ -92,7 +92,7 @@ impl<'r> AclFilter<'r> {
         is_visible: impl Fn(&T) -> bool,
     ) -> Option<T> {
         let is_hidden = row.as_ref().is_some_and(|row| !is_visible(row));
-        self.reader.cut(is_hidden);
+        self.reader.mark_filtered(is_hidden);
         row.filter(|_| !is_hidden)
     }
 

@@ -4,12 +4,12 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use model::{
     CheckServiceNode, ConfigEntry, GatewayService, Scope, Str, Tenancy,
-    acl::{Access::Read, Required, Resource, Right},
+    acl::{Access::Read, Permission, Required, Resource},
     catalog::{CONSUL, INGRESS_GATEWAY, ServiceName, TERMINATING_GATEWAY},
     config_entry::Entries,
     mesh::{
         discovery_chain::{ServiceId, protocol},
-        gateway_service::{ANY_SERVICE, behind_gateway},
+        gateway_service::{ANY_SERVICE, gateway_service_ids},
     },
 };
 use serde::{Deserialize, Serialize};
@@ -37,11 +37,13 @@ impl StoreQuery for GatewayServices {
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
-        Right::to(Resource::Service, Read, &self.tenancy, &self.gateway)
+        Permission::named(Resource::Service, Read, &self.tenancy, &self.gateway)
     }
 
     fn filter(&self) -> Filter<Self> {
-        Filter::<Self>::with(|_, rows, acl| acl.retain(rows, |row| acl.shows_linked_service(row)))
+        Filter::<Self>::with(|_, rows, acl| {
+            acl.retain(rows, |row| acl.is_linked_service_visible(row))
+        })
     }
 }
 
@@ -65,7 +67,9 @@ impl StoreQuery for AllGatewayServices {
     }
 
     fn filter(&self) -> Filter<Self> {
-        Filter::<Self>::with(|_, rows, acl| acl.retain(rows, |row| acl.shows_linked_service(row)))
+        Filter::<Self>::with(|_, rows, acl| {
+            acl.retain(rows, |row| acl.is_linked_service_visible(row))
+        })
     }
 }
 
@@ -86,7 +90,7 @@ impl StoreQuery for IngressInstances {
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
-        Right::to(Resource::Service, Read, &self.tenancy, &self.service).quietly()
+        Permission::named(Resource::Service, Read, &self.tenancy, &self.service).concealed()
     }
 
     fn filter(&self) -> Filter<Self> {
@@ -95,9 +99,9 @@ impl StoreQuery for IngressInstances {
 }
 
 impl AclFilter<'_> {
-    fn shows_linked_service(&self, row: &GatewayService) -> bool {
+    fn is_linked_service_visible(&self, row: &GatewayService) -> bool {
         let ServiceName { name, namespace, partition } = &row.service;
-        self.authorizer.sees_service(&Scope::local(partition), namespace, name)
+        self.authorizer.can_read_service(&Scope::local(partition), namespace, name)
     }
 }
 
@@ -111,19 +115,20 @@ impl Reader<'_> {
     pub(super) fn gateway_services(&self, tenancy: &Tenancy, gateway: &str) -> Vec<GatewayService> {
         let kinds = [INGRESS_GATEWAY, TERMINATING_GATEWAY];
         let entries = kinds.into_iter().filter_map(|kind| self.entry(tenancy, kind, gateway));
-        let named: Vec<GatewayService> =
-            entries.flat_map(|entry: Arc<ConfigEntry>| GatewayService::named_by(&entry)).collect();
+        let named: Vec<GatewayService> = entries
+            .flat_map(|entry: Arc<ConfigEntry>| GatewayService::from_entry(&entry))
+            .collect();
         let key = |row: &GatewayService| (row.service.clone(), row.port);
-        let (all, single): (Vec<_>, Vec<_>) =
+        let (wildcards, explicit): (Vec<_>, Vec<_>) =
             named.into_iter().partition(GatewayService::is_wildcard);
         let mut rows: BTreeMap<_, GatewayService> = BTreeMap::new();
-        for mut row in single {
+        for mut row in explicit {
             if &*row.gateway_kind == TERMINATING_GATEWAY {
                 row.service_kind = self.kind_behind_gateway(&row.service.clone().into()).into();
             }
             rows.insert(key(&row), row);
         }
-        for wildcard in all {
+        for wildcard in wildcards {
             for row in expand_wildcard(self, &wildcard) {
                 // An explicit entry takes precedence over the wildcard.
                 rows.entry(key(&row)).or_insert(row);
@@ -135,7 +140,7 @@ impl Reader<'_> {
     pub(super) fn all_gateway_services(&self, partition: &str) -> Vec<GatewayService> {
         let mut gateways: Vec<ServiceId> = [INGRESS_GATEWAY, TERMINATING_GATEWAY]
             .into_iter()
-            .flat_map(|kind| entries_of_all(self, partition, kind))
+            .flat_map(|kind| entries_in_partition(self, partition, kind))
             .map(|entry| {
                 let (partition, namespace) =
                     (entry.tenancy().partition().clone(), entry.tenancy().namespace().clone());
@@ -157,7 +162,7 @@ impl Reader<'_> {
     }
 
     /// The instances of a service. A mesh lookup includes the terminating gateways in front of it.
-    pub(super) fn reached_instances(&self, query: &ServiceQuery) -> Vec<CheckServiceNode> {
+    pub(super) fn instances_with_gateways(&self, query: &ServiceQuery) -> Vec<CheckServiceNode> {
         let mut found = self.service_instances(query);
         if query.connect && query.scope.is_local() {
             let (partition, namespace) = (query.scope.partition.clone(), query.namespace.clone());
@@ -175,9 +180,9 @@ impl Reader<'_> {
         service: &Str,
     ) -> Vec<CheckServiceNode> {
         let service = ServiceId { tenancy: tenancy.clone(), name: service.clone() };
-        let gateways = entries_of_all(self, &tenancy.partition, kind);
+        let gateways = entries_in_partition(self, &tenancy.partition, kind);
         let routes_to_service = |entry: &&Arc<ConfigEntry>| {
-            behind_gateway(entry).iter().any(|named| {
+            gateway_service_ids(entry).iter().any(|named| {
                 named.tenancy == service.tenancy
                     && (named.name.eq_ignore_ascii_case(&service.name)
                         || &*named.name == ANY_SERVICE
@@ -201,7 +206,7 @@ impl Reader<'_> {
 }
 
 /// The entries of a kind in all namespaces of a partition.
-fn entries_of_all(reader: &Reader<'_>, partition: &str, kind: &str) -> Vec<Arc<ConfigEntry>> {
+fn entries_in_partition(reader: &Reader<'_>, partition: &str, kind: &str) -> Vec<Arc<ConfigEntry>> {
     let namespaces = reader.namespaces(partition).into_iter();
     let tenancies = namespaces.map(|namespace| Tenancy {
         partition: partition.into(),
@@ -222,15 +227,15 @@ fn expand_wildcard(reader: &Reader<'_>, wildcard: &GatewayService) -> Vec<Gatewa
         .filter(|service| matches_wildcard(reader, &wildcard.gateway_kind, service))
         .map(|service| (service.name, SERVICE));
     let defaults = reader.entries(&tenancy, "service-defaults");
-    let outside = defaults.iter().filter(|entry| is_destination(entry));
-    let outside = outside.map(|entry| (entry.name().clone(), DESTINATION));
-    let all = in_catalog.chain(outside).filter(|(name, _)| {
+    let external = defaults.iter().filter(|entry| is_destination(entry));
+    let external = external.map(|entry| (entry.name().clone(), DESTINATION));
+    let all = in_catalog.chain(external).filter(|(name, _)| {
         &*wildcard.gateway_kind != INGRESS_GATEWAY
-            || protocol_of(reader, &tenancy, name) == *wildcard.protocol
+            || service_protocol(reader, &tenancy, name) == *wildcard.protocol
     });
     all.map(|(name, kind)| {
         let kind = if &*wildcard.gateway_kind == TERMINATING_GATEWAY { kind } else { "" };
-        GatewayService { service_kind: kind.into(), ..wildcard.for_one(&name) }
+        GatewayService { service_kind: kind.into(), ..wildcard.expand_wildcard(&name) }
     })
     .collect()
 }
@@ -260,9 +265,9 @@ fn is_external(reader: &Reader<'_>, ServiceId { tenancy, name }: &ServiceId) -> 
     defaults.is_some_and(|defaults| defaults.destination.is_some())
 }
 
-fn protocol_of(reader: &Reader<'_>, tenancy: &Tenancy, service: &str) -> String {
-    let own = reader.service_defaults(tenancy, service);
-    protocol(own, reader.proxy_defaults(&tenancy.partition))
+fn service_protocol(reader: &Reader<'_>, tenancy: &Tenancy, service: &str) -> String {
+    let defaults = reader.service_defaults(tenancy, service);
+    protocol(defaults, reader.proxy_defaults(&tenancy.partition))
 }
 
 fn is_destination(entry: &ConfigEntry) -> bool {

@@ -6,7 +6,7 @@ use model::{
     KvEntry, Str, Tenancy,
     acl::{
         Access::{List, Read},
-        Required, Resource, Right,
+        Permission, Required, Resource,
     },
 };
 use serde::{Deserialize, Serialize};
@@ -34,7 +34,7 @@ impl StoreQuery for KvGet {
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
-        Right::to(Resource::Key, Read, &self.tenancy, &self.key)
+        Permission::named(Resource::Key, Read, &self.tenancy, &self.key)
     }
 
     fn filter(&self) -> Filter<Self> {
@@ -59,7 +59,7 @@ impl StoreQuery for KvList {
     }
 
     fn permissions(&self, key_list: KeyListPolicy) -> Required {
-        to_list(key_list, &self.tenancy, &self.prefix)
+        list_permission(key_list, &self.tenancy, &self.prefix)
     }
 
     fn filter(&self) -> Filter<Self> {
@@ -77,7 +77,7 @@ pub struct KvListKeys {
 }
 
 impl StoreQuery for KvListKeys {
-    type Rows = Vec<Listed>;
+    type Rows = Vec<KvListItem>;
 
     const CACHEABLE: bool = false;
 
@@ -86,7 +86,7 @@ impl StoreQuery for KvListKeys {
     }
 
     fn permissions(&self, key_list: KeyListPolicy) -> Required {
-        to_list(key_list, &self.tenancy, &self.prefix)
+        list_permission(key_list, &self.tenancy, &self.prefix)
     }
 
     fn filter(&self) -> Filter<Self> {
@@ -98,20 +98,20 @@ impl StoreQuery for KvListKeys {
     }
 }
 
-fn to_list(key_list: KeyListPolicy, tenancy: &Tenancy, prefix: &Str) -> Required {
+fn list_permission(key_list: KeyListPolicy, tenancy: &Tenancy, prefix: &Str) -> Required {
     match key_list {
-        KeyListPolicy::Enabled => Right::to(Resource::Key, List, tenancy, prefix),
+        KeyListPolicy::Enabled => Permission::named(Resource::Key, List, tenancy, prefix),
         KeyListPolicy::Disabled => Required::Nothing,
     }
 }
 
 /// Keys of one folder that are skipped one by one before seeking past it. A seek costs about this
 /// many steps.
-const STEPS: usize = 20;
+const MAX_STEPS_BEFORE_SEEK: usize = 20;
 
 /// A key or a folder in a listing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Listed {
+pub struct KvListItem {
     /// A folder's name ends with the separator.
     pub name: Str,
     /// `None` for a folder.
@@ -124,24 +124,29 @@ fn keys(reader: &Reader<'_>, tenancy: &Tenancy, prefix: &str) -> Vec<Arc<KvEntry
 }
 
 /// Keys and folders directly below `prefix`, in key order.
-fn listing(reader: &Reader<'_>, tenancy: &Tenancy, prefix: &str, separator: &str) -> Vec<Listed> {
+fn listing(
+    reader: &Reader<'_>,
+    tenancy: &Tenancy,
+    prefix: &str,
+    separator: &str,
+) -> Vec<KvListItem> {
     let (table, all) = (&reader.store.kv, kv_prefix(tenancy, prefix));
     reader.watch(table, &all);
     let mut listed = Vec::new();
     let mut rows = table.range_from(&all, all.clone()).peekable();
     while let Some((_, row)) = rows.next() {
         let Some(name) = folder(&row.value.key, prefix, separator) else {
-            listed.push(Listed { name: row.value.key.clone(), entry: Some(row.value.clone()) });
+            listed.push(KvListItem { name: row.value.key.clone(), entry: Some(row.value.clone()) });
             continue;
         };
-        listed.push(Listed { name: name.into(), entry: None });
+        listed.push(KvListItem { name: name.into(), entry: None });
         let folder = kv_prefix(tenancy, name);
         let mut steps = 0;
         while rows.next_if(|(key, _)| key.starts_with(&folder)).is_some() {
             steps += 1;
-            if steps == STEPS {
-                let Some(behind) = folder.behind() else { return listed };
-                rows = table.range_from(&all, behind).peekable();
+            if steps == MAX_STEPS_BEFORE_SEEK {
+                let Some(successor) = folder.prefix_end() else { return listed };
+                rows = table.range_from(&all, successor).peekable();
                 break;
             }
         }
@@ -150,14 +155,14 @@ fn listing(reader: &Reader<'_>, tenancy: &Tenancy, prefix: &str, separator: &str
 }
 
 /// Groups sorted entries into the keys and folders directly below `prefix`.
-fn listed(entries: Vec<Arc<KvEntry>>, prefix: &str, separator: &str) -> Vec<Listed> {
-    let mut listed: Vec<Listed> = Vec::new();
+fn listed(entries: Vec<Arc<KvEntry>>, prefix: &str, separator: &str) -> Vec<KvListItem> {
+    let mut listed: Vec<KvListItem> = Vec::new();
     for entry in entries {
         let name = folder(&entry.key, prefix, separator).map(Str::from);
         match name {
-            None => listed.push(Listed { name: entry.key.clone(), entry: Some(entry) }),
+            None => listed.push(KvListItem { name: entry.key.clone(), entry: Some(entry) }),
             Some(name) if listed.last().is_some_and(|last| last.name == name) => {}
-            Some(name) => listed.push(Listed { name, entry: None }),
+            Some(name) => listed.push(KvListItem { name, entry: None }),
         }
     }
     listed
@@ -210,7 +215,7 @@ mod tests {
     proptest! {
         #[test]
         fn seeking_past_large_folders_gives_same_listing(
-            sizes in prop::collection::vec(0..3 * STEPS, 0..6),
+            sizes in prop::collection::vec(0..3 * MAX_STEPS_BEFORE_SEEK, 0..6),
             prefix in "(f|f0/)?",
         ) {
             let keys: Vec<String> = sizes
@@ -220,10 +225,10 @@ mod tests {
                 .collect();
             let keys: Vec<&str> = keys.iter().map(String::as_str).collect();
             let below = keys.iter().filter(|key| key.starts_with(&prefix));
-            let mut wanted: Vec<&str> =
+            let mut expected: Vec<&str> =
                 below.map(|key| folder(key, &prefix, "/").unwrap_or(key)).collect();
-            wanted.dedup();
-            prop_assert_eq!(names(&store(&keys), &prefix, "/").0, wanted);
+            expected.dedup();
+            prop_assert_eq!(names(&store(&keys), &prefix, "/").0, expected);
         }
     }
 }

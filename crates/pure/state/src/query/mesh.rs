@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use model::{
     CheckServiceNode, ConfigEntry, NodeService, Scope, Str, Tenancy,
-    acl::{Access::Read, Required, Resource, Right},
+    acl::{Access::Read, Permission, Required, Resource},
     catalog::VirtualAddress,
     config_entry::Entries,
     mesh::{
         central_config::merged,
-        discovery_chain::{Chain, ChainRequest, NoChain, ServiceId},
+        discovery_chain::{Chain, ChainError, ChainRequest, ServiceId},
     },
 };
 use serde::{Deserialize, Serialize};
@@ -21,7 +21,7 @@ use crate::{
 };
 
 impl StoreQuery for ChainRequest {
-    type Rows = Result<Chain, NoChain>;
+    type Rows = Result<Chain, ChainError>;
 
     const CACHEABLE: bool = true;
 
@@ -30,7 +30,7 @@ impl StoreQuery for ChainRequest {
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
-        Right::to(Resource::Service, Read, &self.service.tenancy, &self.service.name)
+        Permission::named(Resource::Service, Read, &self.service.tenancy, &self.service.name)
     }
 
     fn filter(&self) -> Filter<Self> {
@@ -38,9 +38,9 @@ impl StoreQuery for ChainRequest {
     }
 }
 
-impl Rows for Result<Chain, NoChain> {
+impl Rows for Result<Chain, ChainError> {
     fn denied() -> Self {
-        Err(NoChain::Hidden)
+        Err(ChainError::Hidden)
     }
 
     fn size(&self) -> usize {
@@ -67,7 +67,7 @@ impl StoreQuery for VirtualAddressGet {
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
         let (partition, namespace) = (self.scope.partition.clone(), self.namespace.clone());
-        Right::to(Resource::Service, Read, &Tenancy { partition, namespace }, &self.service)
+        Permission::named(Resource::Service, Read, &Tenancy { partition, namespace }, &self.service)
     }
 
     fn filter(&self) -> Filter<Self> {
@@ -139,8 +139,8 @@ impl Entries for Reader<'_> {
 }
 
 impl Reader<'_> {
-    pub(super) fn chain(&self, request: &ChainRequest) -> Result<Chain, NoChain> {
-        let ca = self.ca().ok_or(NoChain::NoAuthority)?;
+    pub(super) fn chain(&self, request: &ChainRequest) -> Result<Chain, ChainError> {
+        let ca = self.ca().ok_or(ChainError::NoAuthority)?;
         let mut chain = request.compile(self, &ca.trust_domain().into())?;
         let ServiceId { tenancy, name } = &request.service;
         let scope = Scope::local(&tenancy.partition);

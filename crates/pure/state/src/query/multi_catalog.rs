@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use model::{
     CheckServiceNode, HealthCheck, Node, Scope, Str, Tenancy,
-    acl::{Access::Read, Required, Resource, Right},
+    acl::{Access::Read, Permission, Required, Resource},
 };
 use serde::{Deserialize, Serialize};
 
@@ -76,7 +76,7 @@ impl Query for CatalogOverview {
     }
 
     fn required_permissions(&self, _: KeyListPolicy) -> Required {
-        Right::to_all(Resource::Operator, Read, &Tenancy::of_partition(&self.scope.partition))
+        Permission::unnamed(Resource::Operator, Read, &Tenancy::of_partition(&self.scope.partition))
     }
 
     fn is_filtered(&self) -> bool {

@@ -6,7 +6,7 @@ use model::{
     QualifiedName, Scope, Str, Tenancy,
     acl::{
         Access::{Read, Write},
-        Required, Resource, Right,
+        Permission, Required, Resource,
     },
     connect::{CaConfiguration, CaRoots, CaState},
     peering::{PeeringSecrets, StoredPeering, TrustBundle},
@@ -38,7 +38,7 @@ impl StoreQuery for PeeringGet {
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
-        Right::to_all(Resource::Peering, Read, &Tenancy::of_partition(&self.partition))
+        Permission::unnamed(Resource::Peering, Read, &Tenancy::of_partition(&self.partition))
     }
 
     fn filter(&self) -> Filter<Self> {
@@ -69,7 +69,11 @@ impl StoreQuery for PeeringList {
     fn permissions(&self, _: KeyListPolicy) -> Required {
         match &*self.partition {
             ALL_PARTITIONS => Required::Nothing,
-            _ => Right::to_all(Resource::Peering, Read, &Tenancy::of_partition(&self.partition)),
+            _ => Permission::unnamed(
+                Resource::Peering,
+                Read,
+                &Tenancy::of_partition(&self.partition),
+            ),
         }
     }
 
@@ -80,7 +84,7 @@ impl StoreQuery for PeeringList {
         Filter::<Self>::with(|_, rows, acl| {
             acl.retain(rows, |row| {
                 let tenancy = Tenancy::of_partition(&row.peering.partition);
-                acl.allows(&Right::to_all(Resource::Peering, Read, &tenancy))
+                acl.allows(&Permission::unnamed(Resource::Peering, Read, &tenancy))
             })
         })
     }
@@ -109,7 +113,7 @@ impl Query for PeerState {
     }
 
     fn required_permissions(&self, _: KeyListPolicy) -> Required {
-        Right::to_all(Resource::Peering, Read, &Tenancy::of_partition(&self.scope.partition))
+        Permission::unnamed(Resource::Peering, Read, &Tenancy::of_partition(&self.scope.partition))
     }
 
     fn is_filtered(&self) -> bool {
@@ -142,7 +146,7 @@ impl StoreQuery for TrustBundleGet {
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
-        Right::to_all(Resource::Mesh, Read, &Tenancy::of_partition(&self.partition))
+        Permission::unnamed(Resource::Mesh, Read, &Tenancy::of_partition(&self.partition))
     }
 
     fn filter(&self) -> Filter<Self> {
@@ -187,7 +191,7 @@ impl StoreQuery for CaConfigurationGet {
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
         // Write access, because the configuration may contain provider credentials.
-        Right::to_all(Resource::Operator, Write, &Tenancy::default())
+        Permission::unnamed(Resource::Operator, Write, &Tenancy::default())
     }
 
     fn filter(&self) -> Filter<Self> {
@@ -237,7 +241,7 @@ impl Store {
 
     /// Returns `true` if any peering or peering tombstone exists.
     pub fn has_peerings(&self) -> bool {
-        !self.peerings.rows.is_empty() || crate::farewell::all(self).next().is_some()
+        !self.peerings.rows.is_empty() || crate::peering_tombstones::all(self).next().is_some()
     }
 
     /// Every peering of every partition.

@@ -6,7 +6,7 @@ use model::{
     PreparedQuery, Secret, Str, Tenancy,
     acl::{
         Access::{Read, Write},
-        Names, Required, Resource, Right, is_uuid,
+        Names, Permission, Required, Resource, is_uuid,
     },
     prepared_query::TemplateError,
 };
@@ -26,7 +26,7 @@ pub struct PreparedQueryGet {
 }
 
 impl StoreQuery for PreparedQueryGet {
-    type Rows = Result<Arc<PreparedQuery>, NoQuery>;
+    type Rows = Result<Arc<PreparedQuery>, QueryLookupError>;
 
     const CACHEABLE: bool = false;
 
@@ -42,8 +42,8 @@ impl StoreQuery for PreparedQueryGet {
         // The ID of an unnamed query is its credential.
         Filter::<Self>::with(|_, rows, acl| {
             let row = rows?;
-            let is_visible = !row.is_named() || acl.shows_query(&row);
-            is_visible.then(|| acl.redact_query(row)).ok_or(NoQuery::Hidden)
+            let is_visible = !row.is_named() || acl.is_query_visible(&row);
+            is_visible.then(|| acl.redact_query(row)).ok_or(QueryLookupError::Hidden)
         })
     }
 }
@@ -56,12 +56,12 @@ pub struct PreparedQueryResolve {
 }
 
 impl StoreQuery for PreparedQueryResolve {
-    type Rows = Result<Arc<PreparedQuery>, NoQuery>;
+    type Rows = Result<Arc<PreparedQuery>, QueryLookupError>;
 
     const CACHEABLE: bool = false;
 
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
-        reader.query_for(&self.partition, &self.name)
+        reader.resolve_prepared_query(&self.partition, &self.name)
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
@@ -71,7 +71,9 @@ impl StoreQuery for PreparedQueryResolve {
     fn filter(&self) -> Filter<Self> {
         Filter::<Self>::with(|_, rows, acl| {
             let row = rows?;
-            acl.shows_query(&row).then(|| acl.redact_query(row)).ok_or(NoQuery::Hidden)
+            acl.is_query_visible(&row)
+                .then(|| acl.redact_query(row))
+                .ok_or(QueryLookupError::Hidden)
         })
     }
 }
@@ -98,16 +100,16 @@ impl StoreQuery for PreparedQueryList {
     fn filter(&self) -> Filter<Self> {
         Filter::<Self>::with(|_, mut rows, acl| {
             // Hidden unnamed queries are not reported as filtered, which would reveal them.
-            rows.retain(|row| row.is_named() || acl.shows_query(row));
-            let visible = acl.retain(rows, |row| acl.shows_query(row));
+            rows.retain(|row| row.is_named() || acl.is_query_visible(row));
+            let visible = acl.retain(rows, |row| acl.is_query_visible(row));
             visible.into_iter().map(|row| acl.redact_query(row)).collect()
         })
     }
 }
 
-impl Rows for Result<Arc<PreparedQuery>, NoQuery> {
+impl Rows for Result<Arc<PreparedQuery>, QueryLookupError> {
     fn denied() -> Self {
-        Err(NoQuery::Hidden)
+        Err(QueryLookupError::Hidden)
     }
 
     fn size(&self) -> usize {
@@ -116,11 +118,11 @@ impl Rows for Result<Arc<PreparedQuery>, NoQuery> {
 }
 
 impl AclFilter<'_> {
-    fn shows_query(&self, query: &PreparedQuery) -> bool {
+    fn is_query_visible(&self, query: &PreparedQuery) -> bool {
         let tenancy = Tenancy::of_partition(&query.partition);
         let names = Names::One(query.name.clone());
-        let right = Right { resource: Resource::Query, access: Read, names, tenancy };
-        query.is_named() && self.authorizer.allows(&right) || self.manages_queries(query)
+        let permission = Permission { resource: Resource::Query, access: Read, names, tenancy };
+        query.is_named() && self.authorizer.allows(&permission) || self.manages_queries(query)
     }
 
     fn manages_queries(&self, query: &PreparedQuery) -> bool {
@@ -138,7 +140,7 @@ impl AclFilter<'_> {
 
 /// A failed prepared query lookup. The messages are Consul's.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum NoQuery {
+pub enum QueryLookupError {
     /// No query has this name or ID.
     #[error("Query not found")]
     Unknown,
@@ -147,13 +149,13 @@ pub enum NoQuery {
     Hidden,
     /// A template was requested by ID, so there is no name to render it with.
     #[error("prepared query templates can only be resolved up by name, not by ID")]
-    IdOfTemplate,
+    TemplateById,
     /// Rendering the template failed.
     #[error("{0}")]
     Template(String),
 }
 
-impl From<TemplateError> for NoQuery {
+impl From<TemplateError> for QueryLookupError {
     fn from(error: TemplateError) -> Self {
         Self::Template(error.to_string())
     }
@@ -164,9 +166,9 @@ impl Reader<'_> {
         &self,
         partition: &str,
         id: &str,
-    ) -> Result<Arc<PreparedQuery>, NoQuery> {
+    ) -> Result<Arc<PreparedQuery>, QueryLookupError> {
         let row = self.get(&self.store.prepared_queries, &query_key(partition, id));
-        row.cloned().ok_or(NoQuery::Unknown)
+        row.cloned().ok_or(QueryLookupError::Unknown)
     }
 
     pub(super) fn prepared_queries(&self, partition: &str) -> Vec<Arc<PreparedQuery>> {
@@ -175,24 +177,28 @@ impl Reader<'_> {
     }
 
     /// Resolves a name or ID to a query. A template is rendered for the name.
-    pub(crate) fn query_for(
+    pub(crate) fn resolve_prepared_query(
         &self,
         partition: &str,
         name: &str,
-    ) -> Result<Arc<PreparedQuery>, NoQuery> {
+    ) -> Result<Arc<PreparedQuery>, QueryLookupError> {
         if name.is_empty() {
-            return Err(NoQuery::Unknown);
+            return Err(QueryLookupError::Unknown);
         }
         // IDs take precedence, so a query cannot be hijacked by one named like its ID.
         if is_uuid(name)
             && let Ok(query) = self.prepared_query(partition, name)
         {
-            return if query.is_template() { Err(NoQuery::IdOfTemplate) } else { Ok(query) };
+            return if query.is_template() {
+                Err(QueryLookupError::TemplateById)
+            } else {
+                Ok(query)
+            };
         }
         let names = &self.store.prepared_query_names;
         let id = match self.get(names, &query_name_key(partition, name)) {
             Some(id) => id.clone(),
-            None => template_for(self, partition, name).ok_or(NoQuery::Unknown)?,
+            None => template_for(self, partition, name).ok_or(QueryLookupError::Unknown)?,
         };
         let query = self.prepared_query(partition, &id)?;
         match query.is_template() {
@@ -207,20 +213,20 @@ fn template_for(reader: &Reader<'_>, partition: &str, name: &str) -> Option<Arc<
     let templates = &reader.store.prepared_query_templates;
     // Any new template could become the longest match.
     reader.watch(templates, &Key::of(&[partition]));
-    let mut begin = name.to_lowercase();
+    let mut candidate = name.to_lowercase();
     loop {
         // Any matching prefix sorts at or before this row, so it is also a prefix of the row.
-        let (key, id) = templates.last_until(&Key::of(&[partition, &begin]))?;
-        let [of, prefix] = key.parts_exact::<2>()?;
-        if of != partition {
+        let (key, id) = templates.last_at_or_before(&Key::of(&[partition, &candidate]))?;
+        let [row_partition, prefix] = key.parts_exact::<2>()?;
+        if row_partition != partition {
             return None;
         }
-        if begin.starts_with(&prefix) {
+        if candidate.starts_with(&prefix) {
             return Some(id.clone());
         }
-        let both = begin.char_indices().zip(prefix.chars());
-        let common = both.take_while(|((_, one), other)| one == other).last();
-        begin.truncate(common.map_or(0, |((at, last), _)| at + last.len_utf8()));
+        let pairs = candidate.char_indices().zip(prefix.chars());
+        let common = pairs.take_while(|((_, one), other)| one == other).last();
+        candidate.truncate(common.map_or(0, |((at, last), _)| at + last.len_utf8()));
     }
 }
 
@@ -231,8 +237,8 @@ impl Store {
     }
 
     /// The token stored in the query that `name` resolves to, if any.
-    pub fn token_of_query(&self, partition: &str, name: &str) -> Option<Secret<String>> {
-        let query = Reader::new(self).query_for(partition, name).ok()?;
+    pub fn prepared_query_token(&self, partition: &str, name: &str) -> Option<Secret<String>> {
+        let query = Reader::new(self).resolve_prepared_query(partition, name).ok()?;
         Some(query.token.clone()).filter(|token| !token.expose().is_empty())
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use model::{
     Namespace, Partition, Str, Tenancy,
-    acl::{Access::Read, Required, Resource, Right},
+    acl::{Access::Read, Permission, Required, Resource},
     tenancy::DEFAULT,
 };
 use serde::{Deserialize, Serialize};
@@ -32,7 +32,9 @@ impl StoreQuery for PartitionGet {
     }
 
     fn filter(&self) -> Filter<Self> {
-        Filter::<Self>::with(|_, rows, acl| acl.retain_one(rows, |row| acl.shows_partition(row)))
+        Filter::<Self>::with(|_, rows, acl| {
+            acl.retain_one(rows, |row| acl.is_partition_visible(row))
+        })
     }
 }
 
@@ -58,7 +60,7 @@ impl StoreQuery for PartitionList {
     }
 
     fn filter(&self) -> Filter<Self> {
-        Filter::<Self>::with(|_, rows, acl| acl.retain(rows, |row| acl.shows_partition(row)))
+        Filter::<Self>::with(|_, rows, acl| acl.retain(rows, |row| acl.is_partition_visible(row)))
     }
 }
 
@@ -82,7 +84,9 @@ impl StoreQuery for NamespaceGet {
     }
 
     fn filter(&self) -> Filter<Self> {
-        Filter::<Self>::with(|_, rows, acl| acl.retain_one(rows, |row| acl.shows_namespace(row)))
+        Filter::<Self>::with(|_, rows, acl| {
+            acl.retain_one(rows, |row| acl.is_namespace_visible(row))
+        })
     }
 }
 
@@ -106,23 +110,23 @@ impl StoreQuery for NamespaceList {
     }
 
     fn filter(&self) -> Filter<Self> {
-        Filter::<Self>::with(|_, rows, acl| acl.retain(rows, |row| acl.shows_namespace(row)))
+        Filter::<Self>::with(|_, rows, acl| acl.retain(rows, |row| acl.is_namespace_visible(row)))
     }
 }
 
 /// A partition or namespace is visible to operators, and to tokens with any rule for it.
 impl AclFilter<'_> {
-    fn shows_partition(&self, row: &Partition) -> bool {
+    fn is_partition_visible(&self, row: &Partition) -> bool {
         &*row.name == DEFAULT
-            || self.allows(&Right::to_all(Resource::Operator, Read, &Tenancy::default()))
-            || self.authorizer.speaks_about(&row.name, None)
+            || self.allows(&Permission::unnamed(Resource::Operator, Read, &Tenancy::default()))
+            || self.authorizer.has_rules_for(&row.name, None)
     }
 
-    fn shows_namespace(&self, row: &Namespace) -> bool {
+    fn is_namespace_visible(&self, row: &Namespace) -> bool {
         let tenancy = Tenancy::of_partition(&row.partition);
         &*row.name == DEFAULT
-            || self.allows(&Right::to_all(Resource::Operator, Read, &tenancy))
-            || self.authorizer.speaks_about(&row.partition, Some(&row.name))
+            || self.allows(&Permission::unnamed(Resource::Operator, Read, &tenancy))
+            || self.authorizer.has_rules_for(&row.partition, Some(&row.name))
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use model::{
     CheckServiceNode, HealthCheck, KvEntry, Node, NodeCoordinate, NodeService, Scope, Session, Str,
     Tenancy, TxnResult,
-    acl::{Access::Read, Authorizer, Names, Resource, Right},
+    acl::{Access::Read, Authorizer, Names, Permission, Resource},
 };
 
 /// A row that is returned only to tokens that may read it.
@@ -21,39 +21,49 @@ impl<T: AclVisible> AclVisible for Arc<T> {
 
 impl AclVisible for KvEntry {
     fn is_visible_to(&self, authorizer: &Authorizer) -> bool {
-        authorizer.allows(&to_read(Resource::Key, &self.partition, &self.namespace, &self.key))
+        authorizer.allows(&read_permission(
+            Resource::Key,
+            &self.partition,
+            &self.namespace,
+            &self.key,
+        ))
     }
 }
 
 impl AclVisible for Session {
     fn is_visible_to(&self, authorizer: &Authorizer) -> bool {
-        authorizer.allows(&to_read(Resource::Session, &self.partition, &self.namespace, &self.node))
+        authorizer.allows(&read_permission(
+            Resource::Session,
+            &self.partition,
+            &self.namespace,
+            &self.node,
+        ))
     }
 }
 
 impl AclVisible for Node {
     fn is_visible_to(&self, authorizer: &Authorizer) -> bool {
-        authorizer.sees_node(&scope(&self.partition, &self.peer_name), &self.node)
+        authorizer.can_read_node(&scope(&self.partition, &self.peer_name), &self.node)
     }
 }
 
 impl AclVisible for NodeCoordinate {
     fn is_visible_to(&self, authorizer: &Authorizer) -> bool {
-        authorizer.sees_node(&Scope::local(&self.partition), &self.node)
+        authorizer.can_read_node(&Scope::local(&self.partition), &self.node)
     }
 }
 
 impl AclVisible for NodeService {
     fn is_visible_to(&self, authorizer: &Authorizer) -> bool {
         let scope = scope(&self.partition, &self.peer_name);
-        authorizer.sees_service(&scope, &self.namespace, &self.service)
+        authorizer.can_read_service(&scope, &self.namespace, &self.service)
     }
 }
 
 impl AclVisible for CheckServiceNode {
     fn is_visible_to(&self, authorizer: &Authorizer) -> bool {
         let scope = scope(&self.node.partition, &self.node.peer_name);
-        authorizer.sees_node_of(&scope, &self.service.namespace, &self.node.node)
+        authorizer.can_read_node_in(&scope, &self.service.namespace, &self.node.node)
             && self.service.is_visible_to(authorizer)
     }
 }
@@ -62,8 +72,8 @@ impl AclVisible for HealthCheck {
     /// A service check requires read access to both its node and its service.
     fn is_visible_to(&self, authorizer: &Authorizer) -> bool {
         let scope = scope(&self.partition, &self.peer_name);
-        authorizer.sees_node_of(&scope, &self.namespace, &self.node)
-            && shows_service_of(self, &scope, authorizer)
+        authorizer.can_read_node_in(&scope, &self.namespace, &self.node)
+            && is_check_service_visible(self, &scope, authorizer)
     }
 }
 
@@ -77,8 +87,8 @@ impl AclVisible for TxnResult {
             Self::Check(row) => {
                 let scope = scope(&row.partition, &row.peer_name);
                 match row.service_id.is_empty() {
-                    true => authorizer.sees_node(&scope, &row.node),
-                    false => shows_service_of(row, &scope, authorizer),
+                    true => authorizer.can_read_node(&scope, &row.node),
+                    false => is_check_service_visible(row, &scope, authorizer),
                 }
             }
         }
@@ -86,15 +96,20 @@ impl AclVisible for TxnResult {
 }
 
 /// Returns `true` for a node check, or if the check's service is readable.
-fn shows_service_of(check: &HealthCheck, scope: &Scope, authorizer: &Authorizer) -> bool {
+fn is_check_service_visible(check: &HealthCheck, scope: &Scope, authorizer: &Authorizer) -> bool {
     check.service_id.is_empty()
-        || authorizer.sees_service(scope, &check.namespace, &check.service_name)
+        || authorizer.can_read_service(scope, &check.namespace, &check.service_name)
 }
 
 /// The permission to read one named resource.
-pub(super) fn to_read(resource: Resource, partition: &Str, namespace: &Str, name: &Str) -> Right {
+pub(super) fn read_permission(
+    resource: Resource,
+    partition: &Str,
+    namespace: &Str,
+    name: &Str,
+) -> Permission {
     let tenancy = Tenancy { partition: partition.clone(), namespace: namespace.clone() };
-    Right { resource, access: Read, names: Names::One(name.clone()), tenancy }
+    Permission { resource, access: Read, names: Names::One(name.clone()), tenancy }
 }
 
 fn scope(partition: &Str, peer: &Str) -> Scope {

@@ -12,35 +12,35 @@ use crate::{Key, table::Row};
 
 pub(super) fn write<V: Serialize, S: Serializer>(
     rows: &OrdMap<Key, Row<V>>,
-    to: S,
+    serializer: S,
 ) -> Result<S::Ok, S::Error> {
-    to.collect_seq(rows.iter().map(|(key, row)| (key, row.index, &row.value)))
+    serializer.collect_seq(rows.iter().map(|(key, row)| (key, row.index, &row.value)))
 }
 
 pub(super) fn read<'de, V: Deserialize<'de>, D: Deserializer<'de>>(
-    from: D,
+    deserializer: D,
 ) -> Result<OrdMap<Key, Row<V>>, D::Error> {
     let row = |(key, index, value): (Key, u64, Arc<V>)| (key, Row { index, value });
-    from.deserialize_seq(List(row, PhantomData))
+    deserializer.deserialize_seq(MapVisitor(row, PhantomData))
 }
 
 pub(super) fn write_tombstones<S: Serializer>(
     tombstones: &OrdMap<Key, u64>,
-    to: S,
+    serializer: S,
 ) -> Result<S::Ok, S::Error> {
-    to.collect_seq(tombstones.iter())
+    serializer.collect_seq(tombstones.iter())
 }
 
 pub(super) fn read_tombstones<'de, D: Deserializer<'de>>(
-    from: D,
+    deserializer: D,
 ) -> Result<OrdMap<Key, u64>, D::Error> {
-    from.deserialize_seq(List(|tombstone: (Key, u64)| tombstone, PhantomData))
+    deserializer.deserialize_seq(MapVisitor(|tombstone: (Key, u64)| tombstone, PhantomData))
 }
 
 /// Collects a sequence into a map. The function converts each item to a key-value pair.
-struct List<F, T>(F, PhantomData<T>);
+struct MapVisitor<F, T>(F, PhantomData<T>);
 
-impl<'de, F, T, V> Visitor<'de> for List<F, T>
+impl<'de, F, T, V> Visitor<'de> for MapVisitor<F, T>
 where
     F: Fn(T) -> (Key, V),
     T: Deserialize<'de>,

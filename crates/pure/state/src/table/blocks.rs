@@ -12,7 +12,7 @@ use crate::Key;
 
 /// Number of changes after which a block is recounted, and number of keys at which it is split.
 /// Small in tests, so that they all exercise multiple blocks.
-pub(super) const FULL: usize = if cfg!(test) { 8 } else { 512 };
+pub(super) const BLOCK_SIZE: usize = if cfg!(test) { 8 } else { 512 };
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Block {
@@ -38,8 +38,8 @@ impl Blocks {
         let mut blocks = Self::default();
         let (mut changes, mut first) = (changes.peekable(), Key::of(&[]));
         while changes.peek().is_some() {
-            let some: Vec<(&Key, u64)> = changes.by_ref().take(FULL / 2).collect();
-            blocks.0.insert(first, Block::of(&some));
+            let chunk: Vec<(&Key, u64)> = changes.by_ref().take(BLOCK_SIZE / 2).collect();
+            blocks.0.insert(first, Block::of(&chunk));
             let Some((next, _)) = changes.peek() else { break };
             first = Key::clone(next);
         }
@@ -51,15 +51,15 @@ impl Blocks {
     }
 
     /// Records a change. Returns the bounds of the key's block if it must be recounted
-    /// ([`Self::counted`]).
-    pub(super) fn note(&mut self, key: &Key, index: u64) -> Option<(Key, Option<Key>)> {
+    /// ([`Self::recount`]).
+    pub(super) fn record_change(&mut self, key: &Key, index: u64) -> Option<(Key, Option<Key>)> {
         let (first, block) = match self.0.get_prev(key) {
             Some((first, block)) => (first.clone(), *block),
             None => (Key::of(&[]), Block::default()),
         };
         let block = Block { newest: block.newest.max(index), changes: block.changes + 1 };
         self.0.insert(first.clone(), block);
-        if block.changes < FULL {
+        if block.changes < BLOCK_SIZE {
             return None;
         }
         let mut later = self.0.range::<_, Key>((Bound::Excluded(&first), Bound::Unbounded));
@@ -69,9 +69,9 @@ impl Blocks {
 
     /// Recomputes the block that starts at `first` from its sorted contents, and splits it if it is
     /// full.
-    pub(super) fn counted(&mut self, first: Key, changes: &[(&Key, u64)]) {
+    pub(super) fn recount(&mut self, first: Key, changes: &[(&Key, u64)]) {
         let (low, high) = match changes.len() {
-            count if count < FULL => (changes, None),
+            count if count < BLOCK_SIZE => (changes, None),
             count => {
                 let (low, high) = changes.split_at(count / 2);
                 (low, high.first().map(|(key, _)| (Key::clone(key), high)))

@@ -40,7 +40,7 @@ fn newest(table: &Table<u64>, prefix: &Key) -> u64 {
     let rows = table.rows.iter().map(|(key, row)| (key, row.index));
     let tombstones = table.tombstones.iter().map(|(key, index)| (key, *index));
     let below = rows.chain(tombstones).filter(|(key, _)| key.starts_with(prefix));
-    let above = table.deleted_with(prefix).unwrap_or(0).max(table.floor);
+    let above = table.covering_tombstone(prefix).unwrap_or(0).max(table.floor);
     below.map(|(_, index)| index).fold(above, u64::max)
 }
 
@@ -58,8 +58,8 @@ proptest! {
         for prefix in ["", "a", "b", "c", "ab", "bc", "cc", "abc", "bca", "cccc", "d"] {
             let prefix = Key::with_partial(&["p"], prefix);
             let expected = newest(&table, &prefix);
-            prop_assert_eq!(table.newest_below(&prefix), expected);
-            prop_assert_eq!(read.newest_below(&prefix), expected, "after a snapshot");
+            prop_assert_eq!(table.max_index_below(&prefix), expected);
+            prop_assert_eq!(read.max_index_below(&prefix), expected, "after a snapshot");
             let rows = table.range(&prefix).map(|(_, row)| row.index).max().unwrap_or(0);
             prop_assert_eq!(rows.max(table.deleted_below(&prefix)), expected);
         }

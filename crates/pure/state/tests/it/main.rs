@@ -1,7 +1,7 @@
 //! Integration tests of the store: format compatibility across releases, command permissions and
 //! secret redaction.
 
+mod permissions;
 mod recorded;
-mod rights;
 mod samples;
 mod secrets;

@@ -33,8 +33,8 @@ fn releases() -> Vec<PathBuf> {
 }
 
 /// Returns the file name of a sample.
-fn name(place: usize, command: &Command) -> String {
-    format!("{place:02}-{}.msgpack", command.name())
+fn name(position: usize, command: &Command) -> String {
+    format!("{position:02}-{}.msgpack", command.name())
 }
 
 #[test]
@@ -45,9 +45,9 @@ fn record() {
         fs::remove_dir_all(&directory).unwrap();
     }
     fs::create_dir_all(&directory).unwrap();
-    for (place, command) in samples::commands().into_iter().enumerate() {
-        let name = name(place, &command);
-        let bytes = samples::envelope(place, command).encode().unwrap();
+    for (position, command) in samples::commands().into_iter().enumerate() {
+        let name = name(position, &command);
+        let bytes = samples::envelope(position, command).encode().unwrap();
         fs::write(directory.join(name), bytes).unwrap();
     }
     let snapshot = samples::store().write_snapshot().unwrap();
@@ -58,10 +58,10 @@ fn record() {
 fn every_command_has_a_sample_under_its_stored_name() {
     let sampled: BTreeSet<&str> = samples::commands().iter().map(Command::name).collect();
     assert_eq!(sampled, Command::NAMES.iter().copied().collect());
-    for (place, command) in samples::commands().into_iter().enumerate() {
+    for (position, command) in samples::commands().into_iter().enumerate() {
         assert!(command.since() <= state::APPLY_VERSION);
         let name = command.name();
-        let bytes = samples::envelope(place, command).encode().unwrap();
+        let bytes = samples::envelope(position, command).encode().unwrap();
         // The variant tag: a msgpack string of 1 to 31 bytes.
         let tag = [&[0xa0 | name.len() as u8], name.as_bytes()].concat();
         assert!(bytes.windows(tag.len()).any(|window| window == tag), "{name}");
@@ -74,13 +74,13 @@ fn decodes_log_entries_of_every_release() {
     let samples = samples::commands();
     for directory in releases() {
         let mut read = 0;
-        for (place, command) in samples.iter().enumerate() {
-            let path = directory.join(name(place, command));
+        for (position, command) in samples.iter().enumerate() {
+            let path = directory.join(name(position, command));
             let Ok(bytes) = fs::read(&path) else { continue };
             let envelope = Envelope::decode(&bytes);
             assert_eq!(
                 envelope,
-                Ok(samples::envelope(place, command.clone())),
+                Ok(samples::envelope(position, command.clone())),
                 "{}",
                 path.display()
             );
@@ -93,8 +93,8 @@ fn decodes_log_entries_of_every_release() {
 
 #[test]
 fn this_release_has_recorded_every_command() {
-    for (place, command) in samples::commands().iter().enumerate() {
-        let path = this_release().join(name(place, command));
+    for (position, command) in samples::commands().iter().enumerate() {
+        let path = this_release().join(name(position, command));
         assert!(path.is_file(), "{} is missing; see the top of this file", path.display());
     }
 }
@@ -134,8 +134,8 @@ fn retry_after_snapshot_uses_cached_reply() {
     let mut store =
         Store::read_snapshot(&fs::read(this_release().join("snapshot.msgpack")).unwrap()).unwrap();
     let next = store.index() + 1;
-    for (place, command) in samples::commands().into_iter().enumerate() {
-        let again = store.apply(next + place as u64, &samples::envelope(place, command));
+    for (position, command) in samples::commands().into_iter().enumerate() {
+        let again = store.apply(next + position as u64, &samples::envelope(position, command));
         assert_eq!(again.touched, []);
     }
 }

@@ -105,8 +105,8 @@ fn export(name: &str) -> Value {
     })
 }
 
-fn secret(which: &str) -> String {
-    format!("{SECRET} {which}")
+fn secret(label: &str) -> String {
+    format!("{SECRET} {label}")
 }
 
 fn session() -> Value {
@@ -293,12 +293,12 @@ pub(crate) fn command(sample: &Value) -> Command {
 }
 
 /// Wraps a command as the log entry at this position.
-pub(crate) fn envelope(place: usize, command: Command) -> Envelope {
-    let place = place as u64;
+pub(crate) fn envelope(position: usize, command: Command) -> Envelope {
+    let position = position as u64;
     Envelope {
         format: FORMAT,
-        now: 1_700_000_000_000 + place,
-        request_id: RequestId(place, 7),
+        now: 1_700_000_000_000 + position,
+        request_id: RequestId(position, 7),
         command,
     }
 }
@@ -306,10 +306,10 @@ pub(crate) fn envelope(place: usize, command: Command) -> Envelope {
 /// Returns a store with all samples applied.
 pub(crate) fn store() -> Store {
     let mut store = Store::default();
-    for (place, command) in commands().into_iter().enumerate() {
+    for (position, command) in commands().into_iter().enumerate() {
         let name = command.name();
-        let applied = store.apply(place as u64 + 2, &envelope(place, command));
-        assert!(!matches!(applied.reply, Reply::Refused(_)), "{name}: {:?}", applied.reply);
+        let applied = store.apply(position as u64 + 2, &envelope(position, command));
+        assert!(!matches!(applied.reply, Reply::Rejected(_)), "{name}: {:?}", applied.reply);
     }
     store
 }

@@ -13,8 +13,8 @@ fn has_secret(command: &Command) -> bool {
 #[test]
 fn debug_and_json_of_commands_hide_secrets() {
     let mut with_secrets = Vec::new();
-    for (place, command) in samples::commands().into_iter().enumerate() {
-        let envelope: Envelope = samples::envelope(place, command);
+    for (position, command) in samples::commands().into_iter().enumerate() {
+        let envelope: Envelope = samples::envelope(position, command);
         let command = &envelope.command;
         assert!(!format!("{envelope:?} {envelope:#?}").contains(SECRET), "{}", command.name());
         let json = serde_json::to_string(command);
@@ -41,8 +41,8 @@ fn debug_and_json_of_commands_hide_secrets() {
 
 #[test]
 fn decode_error_hides_secret() {
-    for (place, command) in samples::commands().into_iter().enumerate() {
-        let bytes = samples::envelope(place, command).encode().unwrap();
+    for (position, command) in samples::commands().into_iter().enumerate() {
+        let bytes = samples::envelope(position, command).encode().unwrap();
         for end in 0..bytes.len() {
             if let Err(error) = Envelope::decode(&bytes[..end]) {
                 assert!(!error.to_string().contains(SECRET), "{error}");

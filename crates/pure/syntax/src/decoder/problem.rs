@@ -38,7 +38,7 @@ pub enum Problem {
         escaped(.first),
         escaped(.second)
     )]
-    Twice { first: String, second: String },
+    Conflict { first: String, second: String },
     /// A field of a newer Consul release is set.
     #[error("\"{}\" is not supported; remove it", escaped(.path))]
     Unsupported { path: String },
@@ -71,7 +71,7 @@ impl Problem {
     /// Creates a mismatch for a value that is not a valid `N`. Numbers are quoted, since they
     /// cannot be secrets.
     pub(crate) fn number<N: FromStr>(path: &str, value: &Value) -> Self {
-        match (Self::kind(path, kind_of_number::<N>(), value), value) {
+        match (Self::kind(path, describe_number::<N>(), value), value) {
             (Self::Kind { path, expected, .. }, Value::Number(number)) => {
                 Self::Kind { path, expected, got: number.to_string().into() }
             }
@@ -81,13 +81,13 @@ impl Problem {
 }
 
 /// Describes the values that `N` accepts. Probes its parser, because `N` may be a newtype.
-fn kind_of_number<N: FromStr>() -> &'static str {
-    let takes = |text: &str| text.parse::<N>().is_ok();
+fn describe_number<N: FromStr>() -> &'static str {
+    let accepts = |text: &str| text.parse::<N>().is_ok();
     match () {
-        () if takes("0.5") => "a number",
-        () if takes("4294967296") => "a whole number",
-        () if takes("-1") => "a whole number from -2147483648 to 2147483647",
-        () if takes("65536") => "a number from 0 to 4294967295",
+        () if accepts("0.5") => "a number",
+        () if accepts("4294967296") => "a whole number",
+        () if accepts("-1") => "a whole number from -2147483648 to 2147483647",
+        () if accepts("65536") => "a number from 0 to 4294967295",
         () => "a number from 0 to 65535",
     }
 }

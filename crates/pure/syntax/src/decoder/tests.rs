@@ -19,19 +19,19 @@ const PROBES: [(&str, Probe); 8] = [
 ];
 
 /// Returns the result of each reader that accepts `value`.
-fn taken(value: &Value, read: impl Fn(&Value, Probe) -> Option<String>) -> String {
+fn accepted(value: &Value, read: impl Fn(&Value, Probe) -> Option<String>) -> String {
     let body = json!({"X": value});
-    let made =
+    let results =
         PROBES.iter().filter_map(|(kind, probe)| Some(format!("{kind} {}", read(&body, *probe)?)));
-    made.collect::<Vec<_>>().join(", ")
+    results.collect::<Vec<_>>().join(", ")
 }
 
 fn strict(value: Value) -> String {
-    taken(&value, |body, probe| decode(body, probe).ok())
+    accepted(&value, |body, probe| decode(body, probe).ok())
 }
 
 fn weak(value: Value) -> String {
-    taken(&value, |body, probe| {
+    accepted(&value, |body, probe| {
         let mut problems = Vec::new();
         let read = read_object("", body, &mut problems, probe);
         problems.is_empty().then_some(read)
@@ -49,9 +49,9 @@ fn bodies_and_definitions_are_strictly_typed() {
     assert_eq!(strict(json!([{"A": "a"}])), r#"objects ["a"]"#);
     assert_eq!(strict(json!({"A": "a"})), r#"map {"A": "a"}, object a"#);
     assert_eq!(strict(json!({"A": 1})), "");
-    let nothing =
+    let defaults =
         r#"text , number 0, flag false, duration 0s, texts [], map {}, object , objects []"#;
-    assert_eq!(strict(json!(null)), nothing);
+    assert_eq!(strict(json!(null)), defaults);
 }
 
 #[test]
@@ -70,14 +70,14 @@ fn config_entries_are_weakly_typed() {
 
 #[test]
 fn errors_include_path_and_expected_type() {
-    let refused = |value: Value| {
+    let error = |value: Value| {
         let read =
             |fields: &mut Fields<'_, '_>| fields.objects("Checks", |check| check.duration("TTL"));
         decode(&value, read).unwrap_err().to_string()
     };
     let text = r#""Checks[0].TTL" expected a duration such as "10s", got a boolean"#;
-    assert_eq!(refused(json!({"Checks": [{"TTL": true}]})), text);
+    assert_eq!(error(json!({"Checks": [{"TTL": true}]})), text);
     let text = r#""checks[0].ttl": time: missing unit in duration "1""#;
-    assert_eq!(refused(json!({"checks": [{"ttl": "1"}]})), text);
-    assert_eq!(refused(json!([])), "expected an object, got a list");
+    assert_eq!(error(json!({"checks": [{"ttl": "1"}]})), text);
+    assert_eq!(error(json!([])), "expected an object, got a list");
 }

@@ -4,7 +4,7 @@ use super::{DurationError, GoDuration, HOUR, MICROSECOND, MILLISECOND, MINUTE, S
 use crate::strconv::signed;
 
 /// Magnitude of the most negative duration, one more than the largest positive one.
-const LARGEST: u64 = 1 << 63;
+const MAX_MAGNITUDE: u64 = 1 << 63;
 
 /// Parses an optional sign followed by one or more numbers with units, or a bare `0`.
 ///
@@ -29,12 +29,12 @@ pub fn parse(text: &str) -> Result<GoDuration, DurationError> {
         if name.is_empty() {
             return Err(DurationError::MissingUnit(text.to_owned()));
         }
-        let unit = unit_size(name).ok_or_else(|| DurationError::UnknownUnit {
+        let unit = unit_nanos(name).ok_or_else(|| DurationError::UnknownUnit {
             unit: name.to_owned(),
             text: text.to_owned(),
         })?;
-        let part = number.times(unit).ok_or_else(invalid)?;
-        total = total.checked_add(part).filter(|sum| *sum <= LARGEST).ok_or_else(invalid)?;
+        let part = number.to_nanos(unit).ok_or_else(invalid)?;
+        total = total.checked_add(part).filter(|sum| *sum <= MAX_MAGNITUDE).ok_or_else(invalid)?;
     }
     signed(negative, total).map(GoDuration).ok_or_else(invalid)
 }
@@ -53,7 +53,7 @@ impl Number {
         let mut whole = 0u64;
         for digit in digits.bytes() {
             whole = whole.checked_mul(10)?.checked_add(u64::from(digit - b'0'))?;
-            if whole > LARGEST {
+            if whole > MAX_MAGNITUDE {
                 return None;
             }
         }
@@ -77,7 +77,7 @@ impl Number {
         for digit in decimals.bytes() {
             let next = self.fraction.checked_mul(10);
             let next = next.and_then(|value| value.checked_add(u64::from(digit - b'0')));
-            match next.filter(|value| *value <= LARGEST) {
+            match next.filter(|value| *value <= MAX_MAGNITUDE) {
                 Some(value) => self.fraction = value,
                 None => return,
             }
@@ -88,10 +88,10 @@ impl Number {
     /// Multiplies by `unit` nanoseconds. Returns `None` on overflow.
     ///
     /// The fraction is computed in `f64` to match Go bit for bit.
-    fn times(&self, unit: u64) -> Option<u64> {
-        let whole = self.whole.checked_mul(unit).filter(|value| *value <= LARGEST)?;
+    fn to_nanos(&self, unit: u64) -> Option<u64> {
+        let whole = self.whole.checked_mul(unit).filter(|value| *value <= MAX_MAGNITUDE)?;
         let part = (self.fraction as f64 * (unit as f64 / self.scale)) as u64;
-        whole.checked_add(part).filter(|value| *value <= LARGEST)
+        whole.checked_add(part).filter(|value| *value <= MAX_MAGNITUDE)
     }
 }
 
@@ -103,14 +103,14 @@ fn take_unit<'a>(rest: &mut &'a str) -> &'a str {
     take_while(rest, |c| c != '.' && !c.is_ascii_digit())
 }
 
-fn take_while<'a>(rest: &mut &'a str, belongs: impl Fn(char) -> bool) -> &'a str {
-    let end = rest.find(|c| !belongs(c)).unwrap_or(rest.len());
+fn take_while<'a>(rest: &mut &'a str, predicate: impl Fn(char) -> bool) -> &'a str {
+    let end = rest.find(|c| !predicate(c)).unwrap_or(rest.len());
     let (taken, after) = rest.split_at(end);
     *rest = after;
     taken
 }
 
-fn unit_size(name: &str) -> Option<u64> {
+fn unit_nanos(name: &str) -> Option<u64> {
     Some(match name {
         "ns" => 1,
         // Both the micro sign and the Greek letter mu are in use.

@@ -12,16 +12,16 @@ use crate::{
 
 /// A type-checked expression, ready for evaluation.
 #[derive(Clone, Debug)]
-pub(super) enum Test {
+pub(super) enum Predicate {
     Not(Box<Self>),
     All(Vec<Self>),
     Any(Vec<Self>),
-    Ask(Question),
+    Compare(Comparison),
 }
 
 /// A comparison on one field.
 #[derive(Clone, Debug)]
-pub(super) struct Question {
+pub(super) struct Comparison {
     /// Schema of the top-level row.
     pub(super) row: &'static [Field],
     pub(super) selector: Vec<String>,
@@ -32,7 +32,7 @@ pub(super) struct Question {
 /// The right-hand side of a comparison, converted to the field's type.
 #[derive(Clone, Debug)]
 pub(super) enum Operand {
-    Nothing,
+    Absent,
     Text(String),
     Bool(bool),
     Int(i64),
@@ -44,8 +44,8 @@ pub(super) fn compile(
     expression: Expression,
     row: &'static [Field],
     regexps: pattern::Compiler,
-) -> Result<Test, Problem> {
-    Compiler { row, patterns: 0, regexps }.test(expression)
+) -> Result<Predicate, Problem> {
+    Compiler { row, patterns: 0, regexps }.predicate(expression)
 }
 
 struct Compiler {
@@ -55,32 +55,32 @@ struct Compiler {
 }
 
 impl Compiler {
-    fn test(&mut self, expression: Expression) -> Result<Test, Problem> {
+    fn predicate(&mut self, expression: Expression) -> Result<Predicate, Problem> {
         Ok(match expression {
-            Expression::Not(operand) => Test::Not(Box::new(self.test(*operand)?)),
-            Expression::All(operands) => Test::All(self.tests(operands)?),
-            Expression::Any(operands) => Test::Any(self.tests(operands)?),
-            Expression::Match(question) => Test::Ask(self.question(question)?),
+            Expression::Not(operand) => Predicate::Not(Box::new(self.predicate(*operand)?)),
+            Expression::All(operands) => Predicate::All(self.predicates(operands)?),
+            Expression::Any(operands) => Predicate::Any(self.predicates(operands)?),
+            Expression::Match(comparison) => Predicate::Compare(self.comparison(comparison)?),
         })
     }
 
-    fn tests(&mut self, expressions: Vec<Expression>) -> Result<Vec<Test>, Problem> {
-        expressions.into_iter().map(|expression| self.test(expression)).collect()
+    fn predicates(&mut self, expressions: Vec<Expression>) -> Result<Vec<Predicate>, Problem> {
+        expressions.into_iter().map(|expression| self.predicate(expression)).collect()
     }
 
-    fn question(&mut self, question: Match) -> Result<Question, Problem> {
-        let Match { selector, operator, value } = question;
+    fn comparison(&mut self, comparison: Match) -> Result<Comparison, Problem> {
+        let Match { selector, operator, value } = comparison;
         let kind = resolve(Kind::Object(self.row), &selector)?;
-        if !allows(kind, operator.verb) {
+        if !supports_verb(kind, operator.verb) {
             let selector = selector.join(".");
             return Err(Problem::Operator { operator: operator.name(), selector });
         }
         let operand = match value {
-            None => Operand::Nothing,
+            None => Operand::Absent,
             Some(value) if operator.verb == Verb::Matches => self.pattern(value, &selector)?,
             Some(value) => operand(kind, value, &selector)?,
         };
-        Ok(Question { row: self.row, selector, operator, operand })
+        Ok(Comparison { row: self.row, selector, operator, operand })
     }
 
     fn pattern(&mut self, value: String, selector: &[String]) -> Result<Operand, Problem> {
@@ -121,14 +121,14 @@ fn resolve(row: Kind, selector: &[String]) -> Result<Kind, Problem> {
     Ok(kind)
 }
 
-fn allows(kind: Kind, verb: Verb) -> bool {
+fn supports_verb(kind: Kind, verb: Verb) -> bool {
     match verb {
-        Verb::Equal => kind.is_single(),
+        Verb::Equal => kind.is_scalar(),
         Verb::Matches => kind == Kind::String,
         Verb::IsEmpty => matches!(kind, Kind::List(_) | Kind::Map(_)),
         Verb::In => match kind {
             Kind::String | Kind::Map(_) => true,
-            Kind::List(element) => element.is_single(),
+            Kind::List(element) => element.is_scalar(),
             _ => false,
         },
     }
@@ -136,8 +136,8 @@ fn allows(kind: Kind, verb: Verb) -> bool {
 
 /// Parses a value as the field's type, or as the element type for a list.
 fn operand(kind: Kind, value: String, selector: &[String]) -> Result<Operand, Problem> {
-    let single = if let Kind::List(element) = kind { *element } else { kind };
-    let (operand, expected) = match single {
+    let scalar = if let Kind::List(element) = kind { *element } else { kind };
+    let (operand, expected) = match scalar {
         Kind::Bool => (parse_bool(&value).map(Operand::Bool), "boolean"),
         Kind::Int => (literal::int(&value).map(Operand::Int), "integer"),
         Kind::Float => (value.parse().ok().map(Operand::Float), "number"),

@@ -26,7 +26,7 @@ pub enum Problem {
     #[error("the expression has more than {MAX_PATTERNS} patterns")]
     TooManyPatterns,
     /// The selector names an unknown field.
-    #[error("selector {selector:?} is not valid{}", known(.fields))]
+    #[error("selector {selector:?} is not valid{}", valid_fields_hint(.fields))]
     Selector {
         /// The selector, up to and including the unknown name.
         selector: String,
@@ -51,6 +51,6 @@ pub enum Problem {
     Pattern { value: String, selector: String, message: String },
 }
 
-fn known(fields: &[&str]) -> String {
+fn valid_fields_hint(fields: &[&str]) -> String {
     if fields.is_empty() { String::new() } else { format!(": use one of {}", fields.join(", ")) }
 }

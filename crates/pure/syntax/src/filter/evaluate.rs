@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::{
     Kind,
-    compile::{Operand, Question, Test},
+    compile::{Comparison, Operand, Predicate},
     expression::Verb,
 };
 use crate::pattern::{Budget, TooCostly};
@@ -12,16 +12,16 @@ use crate::pattern::{Budget, TooCostly};
 /// Number of bytes that a plain string comparison processes per budget step.
 const BYTES_PER_STEP: usize = 16;
 
-impl Test {
+impl Predicate {
     /// Evaluates the predicate. An exhausted budget aborts the whole evaluation, so `not` cannot
     /// turn it into a match.
-    pub(super) fn is_true_of(&self, row: &Value, budget: &mut Budget) -> Result<bool, TooCostly> {
+    pub(super) fn evaluate(&self, row: &Value, budget: &mut Budget) -> Result<bool, TooCostly> {
         match self {
-            Self::Not(operand) => Ok(!operand.is_true_of(row, budget)?),
-            Self::All(operands) => Ok(!any(operands, |one| Ok(!one.is_true_of(row, budget)?))?),
-            Self::Any(operands) => any(operands, |one| one.is_true_of(row, budget)),
-            Self::Ask(question) => {
-                question.walk(Kind::Object(question.row), row, &question.selector, budget)
+            Self::Not(operand) => Ok(!operand.evaluate(row, budget)?),
+            Self::All(operands) => Ok(!any(operands, |item| Ok(!item.evaluate(row, budget)?))?),
+            Self::Any(operands) => any(operands, |item| item.evaluate(row, budget)),
+            Self::Compare(comparison) => {
+                comparison.walk(Kind::Object(comparison.row), row, &comparison.selector, budget)
             }
         }
     }
@@ -29,17 +29,17 @@ impl Test {
 
 fn any<T>(
     items: impl IntoIterator<Item = T>,
-    mut holds: impl FnMut(T) -> Result<bool, TooCostly>,
+    mut predicate: impl FnMut(T) -> Result<bool, TooCostly>,
 ) -> Result<bool, TooCostly> {
     for item in items {
-        if holds(item)? {
+        if predicate(item)? {
             return Ok(true);
         }
     }
     Ok(false)
 }
 
-impl Question {
+impl Comparison {
     /// Follows the remaining selector to its field and applies the comparison.
     fn walk(
         &self,
@@ -50,9 +50,9 @@ impl Question {
     ) -> Result<bool, TooCostly> {
         let Some((name, rest)) = selector.split_first() else {
             budget.spend(self.operand.cost(value))?;
-            return Ok(self.ask(kind, value));
+            return Ok(self.compare(kind, value));
         };
-        budget.spend(cost_of_reading(name))?;
+        budget.spend(scan_cost(name))?;
         match kind {
             Kind::Object(fields) => {
                 let Some(field) = fields.iter().find(|field| field.name == name) else {
@@ -62,7 +62,7 @@ impl Question {
             }
             Kind::Map(element) => match value.get(name) {
                 Some(member) => self.walk(*element, member, rest, budget),
-                None => Ok(self.without_key()),
+                None => Ok(self.missing_key_result()),
             },
             Kind::List(element) => {
                 let elements = value.as_array().into_iter().flatten();
@@ -73,7 +73,7 @@ impl Question {
     }
 
     /// Returns the result for a missing map key. `matches` yields `true`, as in go-bexpr 0.1.2.
-    fn without_key(&self) -> bool {
+    fn missing_key_result(&self) -> bool {
         match self.operator.verb {
             Verb::Equal | Verb::In => self.operator.negated,
             Verb::IsEmpty => !self.operator.negated,
@@ -81,8 +81,8 @@ impl Question {
         }
     }
 
-    fn ask(&self, kind: Kind, value: &Value) -> bool {
-        let answer = match self.operator.verb {
+    fn compare(&self, kind: Kind, value: &Value) -> bool {
+        let result = match self.operator.verb {
             Verb::Equal => self.operand.equals(value),
             Verb::In => self.operand.is_in(kind, value),
             Verb::IsEmpty => match value {
@@ -92,7 +92,7 @@ impl Question {
             },
             Verb::Matches => self.operand.matches(text(value)),
         };
-        answer != self.operator.negated
+        result != self.operator.negated
     }
 }
 
@@ -101,20 +101,20 @@ impl Operand {
     fn cost(&self, value: &Value) -> u64 {
         match (self, value) {
             (Self::Pattern(pattern), _) => pattern.cost(text(value)),
-            (_, Value::Array(list)) => list.iter().map(|one| cost_of_reading(text(one))).sum(),
-            (Self::Text(wanted), _) => cost_of_reading(wanted) + cost_of_reading(text(value)),
+            (_, Value::Array(list)) => list.iter().map(|item| scan_cost(text(item))).sum(),
+            (Self::Text(expected), _) => scan_cost(expected) + scan_cost(text(value)),
             _ => 1,
         }
     }
 
     fn equals(&self, value: &Value) -> bool {
         match self {
-            Self::Text(wanted) => text(value) == wanted,
-            Self::Bool(wanted) => value.as_bool().unwrap_or_default() == *wanted,
-            Self::Int(wanted) if value.is_number() => value.as_i64() == Some(*wanted),
-            Self::Int(wanted) => *wanted == 0,
-            Self::Float(wanted) => value.as_f64().unwrap_or_default() == *wanted,
-            Self::Nothing | Self::Pattern(_) => false,
+            Self::Text(expected) => text(value) == expected,
+            Self::Bool(expected) => value.as_bool().unwrap_or_default() == *expected,
+            Self::Int(expected) if value.is_number() => value.as_i64() == Some(*expected),
+            Self::Int(expected) => *expected == 0,
+            Self::Float(expected) => value.as_f64().unwrap_or_default() == *expected,
+            Self::Absent | Self::Pattern(_) => false,
         }
     }
 
@@ -138,6 +138,6 @@ fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
-fn cost_of_reading(text: &str) -> u64 {
+fn scan_cost(text: &str) -> u64 {
     (1 + text.len() / BYTES_PER_STEP) as u64
 }

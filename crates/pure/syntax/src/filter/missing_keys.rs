@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::{
     Filter, Kind,
-    compile::{Operand, Question, Test},
+    compile::{Comparison, Operand, Predicate},
     expression::{Operator, Verb},
 };
 use crate::pattern::Budget;
@@ -17,7 +17,7 @@ impl Filter {
     /// would fail. The result never accepts a row that `self` rejects.
     #[must_use]
     pub fn requiring_matched_keys(mut self) -> Self {
-        self.test = self.test.map(|test| restrict(test, true));
+        self.predicate = self.predicate.map(|predicate| restrict(predicate, true));
         self
     }
 }
@@ -26,37 +26,43 @@ impl Filter {
 ///
 /// `positive` means that it is under an even number of `not`s. In that case a false result narrows
 /// the whole expression; otherwise a true result does.
-fn restrict(test: Test, positive: bool) -> Test {
-    let each = |tests: Vec<Test>| -> Vec<Test> {
-        tests.into_iter().map(|test| restrict(test, positive)).collect()
+fn restrict(predicate: Predicate, positive: bool) -> Predicate {
+    let restrict_all = |predicates: Vec<Predicate>| -> Vec<Predicate> {
+        predicates.into_iter().map(|predicate| restrict(predicate, positive)).collect()
     };
-    match test {
-        Test::Not(operand) => Test::Not(Box::new(restrict(*operand, !positive))),
-        Test::All(operands) => Test::All(each(operands)),
-        Test::Any(operands) => Test::Any(each(operands)),
-        Test::Ask(question) => match guard(&question, positive).map(Test::Ask) {
-            Some(is_present) if positive => Test::All(vec![is_present, Test::Ask(question)]),
-            Some(is_missing) => Test::Any(vec![is_missing, Test::Ask(question)]),
-            None => Test::Ask(question),
-        },
+    match predicate {
+        Predicate::Not(operand) => Predicate::Not(Box::new(restrict(*operand, !positive))),
+        Predicate::All(operands) => Predicate::All(restrict_all(operands)),
+        Predicate::Any(operands) => Predicate::Any(restrict_all(operands)),
+        Predicate::Compare(comparison) => {
+            match guard(&comparison, positive).map(Predicate::Compare) {
+                Some(is_present) if positive => {
+                    Predicate::All(vec![is_present, Predicate::Compare(comparison)])
+                }
+                Some(is_missing) => {
+                    Predicate::Any(vec![is_missing, Predicate::Compare(comparison)])
+                }
+                None => Predicate::Compare(comparison),
+            }
+        }
     }
 }
 
 /// Returns the guard `"key" in field` (`not in` unless `positive`) if a missing key would match
 /// where the empty string would not.
-fn guard(question: &Question, positive: bool) -> Option<Question> {
-    let [map, key] = &question.selector[..] else { return None };
-    let field = question.row.iter().find(|field| field.name == map)?;
+fn guard(comparison: &Comparison, positive: bool) -> Option<Comparison> {
+    let [map, key] = &comparison.selector[..] else { return None };
+    let field = comparison.row.iter().find(|field| field.name == map)?;
     if !matches!(field.kind, Kind::Map(Kind::String)) {
         return None;
     }
-    let test = Test::Ask(question.clone());
+    let predicate = Predicate::Compare(comparison.clone());
     let accepts = |entries: Value| {
-        let result = test.is_true_of(&json!({ map: entries }), &mut Budget::new(u64::MAX));
+        let result = predicate.evaluate(&json!({ map: entries }), &mut Budget::new(u64::MAX));
         result.is_ok_and(|result| result == positive)
     };
-    (accepts(json!({})) && !accepts(json!({ key: "" }))).then(|| Question {
-        row: question.row,
+    (accepts(json!({})) && !accepts(json!({ key: "" }))).then(|| Comparison {
+        row: comparison.row,
         selector: vec![map.clone()],
         operator: Operator { verb: Verb::In, negated: !positive },
         operand: Operand::Text(key.clone()),

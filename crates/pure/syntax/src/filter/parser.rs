@@ -7,7 +7,7 @@ use super::{
 };
 
 /// Keyword operators that appear between a selector and a value.
-const WORDS: [(&[&str], Operator); 4] = [
+const KEYWORD_OPERATORS: [(&[&str], Operator); 4] = [
     (&["contains"], Operator { verb: Verb::In, negated: false }),
     (&["not", "contains"], Operator { verb: Verb::In, negated: true }),
     (&["matches"], Operator { verb: Verb::Matches, negated: false }),
@@ -19,9 +19,9 @@ pub(super) fn parse(text: &str) -> Result<Expression, Problem> {
         return Err(Problem::TooLong);
     }
     let mut parser = Parser { scanner: Scanner::new(text), depth: 0 };
-    parser.scanner.blanks();
+    parser.scanner.skip_whitespace();
     let expression = parser.disjunction()?;
-    parser.scanner.blanks();
+    parser.scanner.skip_whitespace();
     let rest = parser.scanner.rest();
     if rest.is_empty() {
         return Ok(expression);
@@ -54,11 +54,11 @@ impl Parser<'_> {
         join: fn(Vec<Expression>) -> Expression,
     ) -> Result<Expression, Problem> {
         let first = operand(self)?;
-        if !self.scanner.words_and_blanks(&[word]) {
+        if !self.scanner.words_then_whitespace(&[word]) {
             return Ok(first);
         }
         let mut operands = vec![first, operand(self)?];
-        while self.scanner.words_and_blanks(&[word]) {
+        while self.scanner.words_then_whitespace(&[word]) {
             operands.push(operand(self)?);
         }
         Ok(join(operands))
@@ -68,26 +68,26 @@ impl Parser<'_> {
     /// Tags`.
     fn negation(&mut self) -> Result<Expression, Problem> {
         let start = self.scanner;
-        if !(self.scanner.eat("not") && self.scanner.blanks()) {
+        if !(self.scanner.eat("not") && self.scanner.skip_whitespace()) {
             self.scanner = start;
             return self.grouping();
         }
-        let problem = match self.deeper(Self::negation) {
+        let problem = match self.nested(Self::negation) {
             Ok(operand) => return Ok(Expression::Not(Box::new(operand))),
             Err(Problem::TooDeep) => return Err(Problem::TooDeep),
             Err(problem) => problem,
         };
         self.scanner = start;
-        self.question().map_err(|_| problem)
+        self.comparison().map_err(|_| problem)
     }
 
     fn grouping(&mut self) -> Result<Expression, Problem> {
         if !self.scanner.eat("(") {
-            return self.question();
+            return self.comparison();
         }
-        self.scanner.blanks();
-        let expression = self.deeper(Self::disjunction)?;
-        self.scanner.blanks();
+        self.scanner.skip_whitespace();
+        let expression = self.nested(Self::disjunction)?;
+        self.scanner.skip_whitespace();
         if !self.scanner.eat(")") {
             return Err(self.scanner.error("closing parenthesis expected"));
         }
@@ -95,21 +95,21 @@ impl Parser<'_> {
     }
 
     /// Parses a comparison, in either `selector op value` or `value in selector` form.
-    fn question(&mut self) -> Result<Expression, Problem> {
+    fn comparison(&mut self) -> Result<Expression, Problem> {
         let start = self.scanner;
         if let Some(selector) = self.selector()? {
             if let Some(operator) = self.operator_before_value() {
                 let value = Some(self.value()?);
                 return Ok(Expression::Match(Match { selector, operator, value }));
             }
-            if let Some(operator) = self.emptiness() {
+            if let Some(operator) = self.is_empty_operator() {
                 return Ok(Expression::Match(Match { selector, operator, value: None }));
             }
         }
         self.scanner = start;
         let value = Some(self.value()?);
-        let negated = self.scanner.words_and_blanks(&["not", "in"]);
-        if !negated && !self.scanner.words_and_blanks(&["in"]) {
+        let negated = self.scanner.words_then_whitespace(&["not", "in"]);
+        if !negated && !self.scanner.words_then_whitespace(&["in"]) {
             return Err(self.scanner.error(
                 "operator expected: ==, !=, in, contains, matches, is empty, or one with not",
             ));
@@ -122,20 +122,22 @@ impl Parser<'_> {
     }
 
     fn operator_before_value(&mut self) -> Option<Operator> {
-        let mut ahead = self.scanner;
-        ahead.blanks();
+        let mut lookahead = self.scanner;
+        lookahead.skip_whitespace();
         for (sign, negated) in [("==", false), ("!=", true)] {
-            if ahead.eat(sign) {
-                ahead.blanks();
-                self.scanner = ahead;
+            if lookahead.eat(sign) {
+                lookahead.skip_whitespace();
+                self.scanner = lookahead;
                 return Some(Operator { verb: Verb::Equal, negated });
             }
         }
-        let found = WORDS.iter().find(|(words, _)| self.scanner.words_and_blanks(words))?;
+        let found = KEYWORD_OPERATORS
+            .iter()
+            .find(|(words, _)| self.scanner.words_then_whitespace(words))?;
         Some(found.1)
     }
 
-    fn emptiness(&mut self) -> Option<Operator> {
+    fn is_empty_operator(&mut self) -> Option<Operator> {
         let negated = self.scanner.words(&["is", "not", "empty"]);
         (negated || self.scanner.words(&["is", "empty"]))
             .then_some(Operator { verb: Verb::IsEmpty, negated })
@@ -160,29 +162,29 @@ impl Parser<'_> {
         };
         let mut names = vec![first.to_owned()];
         loop {
-            let mut ahead = self.scanner;
-            if ahead.eat(".") {
-                let Some(name) = ahead.identifier() else {
+            let mut lookahead = self.scanner;
+            if lookahead.eat(".") {
+                let Some(name) = lookahead.identifier() else {
                     return Ok(Some(names));
                 };
                 names.push(name.to_owned());
-            } else if ahead.eat("[") {
-                ahead.blanks();
-                let key = ahead.string()?;
-                names.push(key.ok_or_else(|| ahead.error("string expected as a map's key"))?);
-                ahead.blanks();
-                if !ahead.eat("]") {
-                    return Err(ahead.error("closing bracket expected"));
+            } else if lookahead.eat("[") {
+                lookahead.skip_whitespace();
+                let key = lookahead.string()?;
+                names.push(key.ok_or_else(|| lookahead.error("string expected as a map's key"))?);
+                lookahead.skip_whitespace();
+                if !lookahead.eat("]") {
+                    return Err(lookahead.error("closing bracket expected"));
                 }
             } else {
                 return Ok(Some(names));
             }
-            self.scanner = ahead;
+            self.scanner = lookahead;
         }
     }
 
     /// Runs `read` one nesting level deeper, enforcing the depth limit.
-    fn deeper(
+    fn nested(
         &mut self,
         read: fn(&mut Self) -> Result<Expression, Problem>,
     ) -> Result<Expression, Problem> {

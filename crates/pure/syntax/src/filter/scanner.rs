@@ -20,13 +20,13 @@ impl<'a> Scanner<'a> {
 
     /// Creates a syntax error at the current position.
     pub(super) fn error(&self, message: impl Into<String>) -> Problem {
-        let read = self.text.len().saturating_sub(self.rest.len());
-        let before = self.text.get(..read).unwrap_or_default();
+        let consumed = self.text.len().saturating_sub(self.rest.len());
+        let before = self.text.get(..consumed).unwrap_or_default();
         Problem::Syntax { column: before.chars().count() + 1, message: message.into() }
     }
 
     /// Skips whitespace and returns `true` if there was any.
-    pub(super) fn blanks(&mut self) -> bool {
+    pub(super) fn skip_whitespace(&mut self) -> bool {
         let after = self.rest.trim_start_matches([' ', '\t', '\r', '\n']);
         let found = after.len() < self.rest.len();
         self.rest = after;
@@ -46,20 +46,20 @@ impl<'a> Scanner<'a> {
 
     /// Consumes the keywords, each preceded by whitespace, or nothing if any is missing.
     pub(super) fn words(&mut self, words: &[&str]) -> bool {
-        let mut ahead = *self;
-        let found = words.iter().all(|word| ahead.blanks() && ahead.eat(word));
+        let mut lookahead = *self;
+        let found = words.iter().all(|word| lookahead.skip_whitespace() && lookahead.eat(word));
         if found {
-            *self = ahead;
+            *self = lookahead;
         }
         found
     }
 
     /// Like [`Self::words`], but also requires and consumes trailing whitespace.
-    pub(super) fn words_and_blanks(&mut self, words: &[&str]) -> bool {
-        let mut ahead = *self;
-        let found = ahead.words(words) && ahead.blanks();
+    pub(super) fn words_then_whitespace(&mut self, words: &[&str]) -> bool {
+        let mut lookahead = *self;
+        let found = lookahead.words(words) && lookahead.skip_whitespace();
         if found {
-            *self = ahead;
+            *self = lookahead;
         }
         found
     }
@@ -69,8 +69,8 @@ impl<'a> Scanner<'a> {
         if !self.rest.starts_with(|c: char| c.is_ascii_alphabetic()) {
             return None;
         }
-        let belongs = |c: char| c.is_ascii_alphanumeric() || c == '_';
-        let end = self.rest.find(|c| !belongs(c)).unwrap_or(self.rest.len());
+        let is_ident_char = |c: char| c.is_ascii_alphanumeric() || c == '_';
+        let end = self.rest.find(|c| !is_ident_char(c)).unwrap_or(self.rest.len());
         let (name, after) = self.rest.split_at(end);
         self.rest = after;
         Some(name)
@@ -78,8 +78,8 @@ impl<'a> Scanner<'a> {
 
     /// Consumes a number, which must be followed by whitespace, `)` or the end of input.
     pub(super) fn number(&mut self) -> Result<Option<&'a str>, Problem> {
-        let size = self.rest.strip_prefix('-').unwrap_or(self.rest);
-        if !size.starts_with(|c: char| c.is_ascii_digit()) {
+        let magnitude = self.rest.strip_prefix('-').unwrap_or(self.rest);
+        if !magnitude.starts_with(|c: char| c.is_ascii_digit()) {
             return Ok(None);
         }
         let end = self.rest.find([' ', '\t', '\r', '\n', ')']).unwrap_or(self.rest.len());
@@ -98,16 +98,16 @@ impl<'a> Scanner<'a> {
         let Some(quote) = self.rest.chars().next().filter(|c| matches!(c, '"' | '`')) else {
             return Ok(None);
         };
-        let inside = self.rest.get(1..).unwrap_or_default();
-        let Some((inside, after)) = inside.split_once(quote) else {
+        let contents = self.rest.get(1..).unwrap_or_default();
+        let Some((contents, after)) = contents.split_once(quote) else {
             return Err(self.error("string without a closing quote"));
         };
         let text = if quote == '"' {
             let message = "invalid string: it contains a newline or an unknown escape; use backticks for \
                  a raw string";
-            literal::unquote(inside).ok_or_else(|| self.error(message))?
+            literal::unquote(contents).ok_or_else(|| self.error(message))?
         } else {
-            inside.replace('\r', "")
+            contents.replace('\r', "")
         };
         self.rest = after;
         Ok(Some(text))

@@ -39,7 +39,7 @@ pub enum Kind {
 
 impl Kind {
     /// Returns `true` unless this is a list, map or object.
-    pub(super) const fn is_single(self) -> bool {
+    pub(super) const fn is_scalar(self) -> bool {
         matches!(self, Self::String | Self::Bool | Self::Int | Self::Float)
     }
 }

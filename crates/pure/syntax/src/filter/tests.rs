@@ -38,7 +38,7 @@ fn row() -> Value {
     })
 }
 
-fn problem(text: &str) -> String {
+fn error_message(text: &str) -> String {
     let error = Filter::new(text, &ROW).expect_err(text).to_string();
     let prefix = "Failed to create boolean expression evaluator: ";
     error.strip_prefix(prefix).unwrap_or_else(|| panic!("{error}")).to_owned()
@@ -205,7 +205,7 @@ fn reports_syntax_errors() {
                 .to_owned(),
         ),
     ] {
-        assert_eq!(problem(text), expected, "{text}");
+        assert_eq!(error_message(text), expected, "{text}");
     }
 }
 
@@ -229,28 +229,31 @@ fn reports_schema_errors() {
             r#"value "(" for selector "Node" is not a valid regular expression: unclosed group"#,
         ),
     ] {
-        assert_eq!(problem(text), expected, "{text}");
+        assert_eq!(error_message(text), expected, "{text}");
     }
-    assert!(problem("Nope == 1").starts_with(r#"selector "Nope" is not valid: use one of Node, "#));
+    assert!(
+        error_message("Nope == 1")
+            .starts_with(r#"selector "Nope" is not valid: use one of Node, "#)
+    );
 }
 
 #[test]
 fn size_and_depth_are_bounded() {
     let deep = "(".repeat(30_000);
-    assert_eq!(problem(&deep), "the expression nests deeper than 100 levels");
+    assert_eq!(error_message(&deep), "the expression nests deeper than 100 levels");
     let nots = "not ".repeat(15_000);
-    assert_eq!(problem(&nots), "the expression nests deeper than 100 levels");
+    assert_eq!(error_message(&nots), "the expression nests deeper than 100 levels");
     let long = vec!["Port == 1"; 20_000].join(" or ");
-    assert_eq!(problem(&long), "the expression is longer than 65536 bytes");
+    assert_eq!(error_message(&long), "the expression is longer than 65536 bytes");
     let many = vec!["Node matches a"; 33].join(" or ");
-    assert_eq!(problem(&many), "the expression has more than 32 patterns");
+    assert_eq!(error_message(&many), "the expression has more than 32 patterns");
     let deep = |levels| format!("Node matches `{}a{}`", "(".repeat(levels), ")".repeat(levels));
     assert!(Filter::new(&deep(50), &ROW).is_ok());
-    assert!(problem(&deep(240)).contains("nest"), "{}", problem(&deep(240)));
-    let heavy = problem(r"Node matches `(\w{500}){500}`");
+    assert!(error_message(&deep(240)).contains("nest"), "{}", error_message(&deep(240)));
+    let heavy = error_message(r"Node matches `(\w{500}){500}`");
     assert!(heavy.contains("is not a valid regular expression"), "{heavy}");
-    let fits = format!("{}Port == 8080{}", "(".repeat(MAX_DEPTH), ")".repeat(MAX_DEPTH));
-    check(&[(&fits, true), (&vec!["Port == 1"; 5_000].join(" or "), false)], &row());
+    let at_limit = format!("{}Port == 8080{}", "(".repeat(MAX_DEPTH), ")".repeat(MAX_DEPTH));
+    check(&[(&at_limit, true), (&vec!["Port == 1"; 5_000].join(" or "), false)], &row());
 }
 
 #[test]
@@ -284,7 +287,7 @@ fn parses_integers_like_go() {
 }
 
 /// Tokens from which valid and invalid expressions are generated.
-const WORDS: [&str; 34] = [
+const TOKENS: [&str; 34] = [
     "Node",
     "Port",
     "Meta",
@@ -330,7 +333,7 @@ proptest! {
     }
 
     #[test]
-    fn arbitrary_token_sequences_never_panic(words in prop::collection::vec(prop::sample::select(&WORDS[..]), 0..24)) {
+    fn arbitrary_token_sequences_never_panic(words in prop::collection::vec(prop::sample::select(&TOKENS[..]), 0..24)) {
         if let Ok(filter) = Filter::new(&words.concat(), &ROW) {
             filter.matches(&row());
         }
@@ -347,12 +350,12 @@ proptest! {
     }
 
     #[test]
-    fn not_inverts_result(port: i64, wanted: i64, name in "[a-c]{0,3}") {
+    fn not_inverts_result(port: i64, operand: i64, name in "[a-c]{0,3}") {
         let row = json!({ "Port": port, "Node": name });
-        let text = format!("(Port == {wanted} or Node contains a)");
+        let text = format!("(Port == {operand} or Node contains a)");
         let plain = Filter::new(&text, &ROW).expect("an expression").matches(&row);
-        let turned = Filter::new(&format!("not {text}"), &ROW).expect("an expression");
-        prop_assert_eq!(turned.matches(&row), !plain);
-        prop_assert_eq!(plain, port == wanted || name.contains('a'));
+        let negated = Filter::new(&format!("not {text}"), &ROW).expect("an expression");
+        prop_assert_eq!(negated.matches(&row), !plain);
+        prop_assert_eq!(plain, port == operand || name.contains('a'));
     }
 }

@@ -5,11 +5,11 @@ use crate::{spelling::closest, strconv::quote};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FlagError {
     /// The command has no such flag.
-    #[error("flag provided but not defined: -{name}{}", proposed(.meant))]
+    #[error("flag provided but not defined: -{name}{}", suggestion_suffix(.suggestion))]
     Undefined {
         name: String,
         /// A similarly spelled flag.
-        meant: Option<String>,
+        suggestion: Option<String>,
     },
     /// The flag requires a value but is the last argument.
     #[error("flag needs an argument: -{0}")]
@@ -19,7 +19,7 @@ pub enum FlagError {
     Syntax(String),
     /// A boolean flag with an invalid value.
     #[error("invalid boolean value {} for -{name}: {reason}", quote(.value))]
-    Switch { name: String, value: String, reason: String },
+    InvalidBool { name: String, value: String, reason: String },
     /// A non-boolean flag with an invalid value.
     #[error("invalid value {} for flag -{name}: {reason}", quote(.value))]
     Value {
@@ -33,11 +33,13 @@ pub enum FlagError {
 impl FlagError {
     /// Creates an unknown-flag error, suggesting the closest name in `known`.
     pub fn undefined<'a>(name: &str, known: impl IntoIterator<Item = &'a str>) -> Self {
-        let meant = closest(name, known).map(str::to_owned);
-        Self::Undefined { name: name.to_owned(), meant }
+        let suggestion = closest(name, known).map(str::to_owned);
+        Self::Undefined { name: name.to_owned(), suggestion }
     }
 }
 
-fn proposed(meant: &Option<String>) -> String {
-    meant.as_ref().map_or_else(String::new, |meant| format!("; did you mean -{meant}?"))
+fn suggestion_suffix(suggestion: &Option<String>) -> String {
+    suggestion
+        .as_ref()
+        .map_or_else(String::new, |suggestion| format!("; did you mean -{suggestion}?"))
 }

@@ -41,24 +41,24 @@ impl Fields {
             offset_hours: 0,
             offset_minutes: 0,
         };
-        fields.month = reader.after(b'-')?.number(2)?;
-        fields.day = reader.after(b'-')?.number(2)?;
-        fields.hour = reader.after(b'T')?.number(2)?;
-        fields.minute = reader.after(b':')?.number(2)?;
-        fields.second = reader.after(b':')?.number(2)?;
+        fields.month = reader.skip(b'-')?.number(2)?;
+        fields.day = reader.skip(b'-')?.number(2)?;
+        fields.hour = reader.skip(b'T')?.number(2)?;
+        fields.minute = reader.skip(b':')?.number(2)?;
+        fields.second = reader.skip(b':')?.number(2)?;
         // Go also accepts a decimal comma.
-        if reader.after(b'.').is_some() || reader.after(b',').is_some() {
+        if reader.skip(b'.').is_some() || reader.skip(b',').is_some() {
             fields.nanoseconds = reader.decimals()?;
         }
-        if reader.after(b'Z').is_none() {
-            fields.offset_sign = if reader.after(b'-').is_some() {
+        if reader.skip(b'Z').is_none() {
+            fields.offset_sign = if reader.skip(b'-').is_some() {
                 -1
             } else {
-                reader.after(b'+')?;
+                reader.skip(b'+')?;
                 1
             };
             fields.offset_hours = reader.number(2)?;
-            fields.offset_minutes = reader.after(b':')?.number(2)?;
+            fields.offset_minutes = reader.skip(b':')?.number(2)?;
         }
         reader.rest.is_empty().then_some(fields)
     }
@@ -71,7 +71,7 @@ impl Fields {
             ("second", self.second < 60),
             ("time zone offset", self.offset_hours < 24 && self.offset_minutes < 60),
         ];
-        if let Some((part, _)) = checks.into_iter().find(|(_, exists)| !exists) {
+        if let Some((part, _)) = checks.into_iter().find(|(_, in_range)| !in_range) {
             return Err(part);
         }
         let local = calendar::to_days(date) * SECONDS_PER_DAY
@@ -90,7 +90,7 @@ struct Reader<'a> {
 
 impl Reader<'_> {
     /// Consumes `byte` if it is next; otherwise returns `None` without advancing.
-    fn after(&mut self, byte: u8) -> Option<&mut Self> {
+    fn skip(&mut self, byte: u8) -> Option<&mut Self> {
         self.rest = self.rest.strip_prefix(&[byte])?;
         Some(self)
     }

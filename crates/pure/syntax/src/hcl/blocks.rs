@@ -30,7 +30,7 @@ use super::fold;
 pub fn as_object(value: &Value) -> Option<Cow<'_, Map<String, Value>>> {
     match value {
         Value::Object(object) => Some(Cow::Borrowed(object)),
-        Value::Array(list) => merged(list),
+        Value::Array(list) => merge_objects(list),
         _ => None,
     }
 }
@@ -47,12 +47,12 @@ pub fn as_list(value: &Value) -> Vec<&Value> {
     }
 }
 
-fn merged(list: &[Value]) -> Option<Cow<'_, Map<String, Value>>> {
+fn merge_objects(list: &[Value]) -> Option<Cow<'_, Map<String, Value>>> {
     let mut objects = list.iter().map(Value::as_object);
     let first = objects.next()??;
-    let mut all = Cow::Borrowed(first);
+    let mut result = Cow::Borrowed(first);
     for object in objects {
-        let target = all.to_mut();
+        let target = result.to_mut();
         for (key, value) in object? {
             match target.get_mut(key) {
                 Some(earlier) => fold::combine(earlier, value.clone()),
@@ -62,5 +62,5 @@ fn merged(list: &[Value]) -> Option<Cow<'_, Map<String, Value>>> {
             }
         }
     }
-    Some(all)
+    Some(result)
 }

@@ -8,9 +8,9 @@ impl Position {
     pub(super) fn error(self, message: impl Into<String>) -> HclError {
         let mut message = message.into();
         if message.contains(char::is_control) {
-            let shown =
+            let escape =
                 |c: char| if c.is_control() { c.escape_default().to_string() } else { c.into() };
-            message = message.chars().map(shown).collect();
+            message = message.chars().map(escape).collect();
         }
         HclError { line: self.line, column: self.column, message, kind: HclErrorKind::Other }
     }
@@ -61,8 +61,8 @@ impl<'a> Cursor<'a> {
     }
 
     /// Consumes the given character if it is next.
-    pub(super) fn eat(&mut self, wanted: char) -> bool {
-        let found = self.peek() == Some(wanted);
+    pub(super) fn eat(&mut self, expected: char) -> bool {
+        let found = self.peek() == Some(expected);
         if found {
             self.bump();
         }
@@ -70,9 +70,9 @@ impl<'a> Cursor<'a> {
     }
 
     /// Consumes and returns the longest prefix that satisfies the predicate.
-    pub(super) fn take_while(&mut self, belongs: impl Fn(char) -> bool) -> &'a str {
+    pub(super) fn take_while(&mut self, predicate: impl Fn(char) -> bool) -> &'a str {
         let start = self.rest;
-        while self.peek().is_some_and(&belongs) {
+        while self.peek().is_some_and(&predicate) {
             self.bump();
         }
         self.since(start)

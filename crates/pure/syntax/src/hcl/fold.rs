@@ -17,7 +17,7 @@ pub(super) struct Item {
 /// Adds an item to an object, merging it with any existing value for the key.
 pub(super) fn add(object: &mut Map<String, Value>, item: Item) -> Result<(), HclError> {
     let value = match item.value {
-        Value::Object(_) => Value::Array(vec![under_labels(item.labels, item.value)]),
+        Value::Object(_) => Value::Array(vec![nest_labels(item.labels, item.value)]),
         other => other,
     };
     match object.entry(item.key) {
@@ -47,7 +47,7 @@ pub(super) fn combine(earlier: &mut Value, later: Value) {
 }
 
 /// Nests a block under its labels: `"a" "b" {…}` becomes `{"a": [{"b": [{…}]}]}`.
-fn under_labels(labels: Vec<String>, value: Value) -> Value {
+fn nest_labels(labels: Vec<String>, value: Value) -> Value {
     labels.into_iter().rev().fold(value, |inner, label| {
         Value::Object(Map::from_iter([(label, Value::Array(vec![inner]))]))
     })

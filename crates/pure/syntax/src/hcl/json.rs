@@ -5,54 +5,54 @@ use std::{borrow::Cow, fmt};
 use serde::de::{DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::{Map, Value};
 
-use super::{HclError, HclErrorKind, Places, Position, cursor::Cursor};
+use super::{HclError, HclErrorKind, KeyPositions, Position, cursor::Cursor};
 
 /// Parses JSON without HCL's block wrapping. Errors carry the JSON parser's line and column.
-pub fn parse(text: &str) -> Result<(Value, Places), HclError> {
+pub fn parse(text: &str) -> Result<(Value, KeyPositions), HclError> {
     let text = &*crate::json_escapes::without_lone_surrogates(text);
-    let mut places = Places::default();
+    let mut positions = KeyPositions::default();
     let mut json = serde_json::Deserializer::from_str(text);
-    let placed = Placed { cursor: &mut Cursor::new(text), places: &mut places };
-    let value = placed.deserialize(&mut json).and_then(|value| json.end().map(|()| value));
-    value.map(|value| (value, places)).map_err(|error| {
+    let seed = PositionSeed { cursor: &mut Cursor::new(text), places: &mut positions };
+    let value = seed.deserialize(&mut json).and_then(|value| json.end().map(|()| value));
+    value.map(|value| (value, positions)).map_err(|error| {
         let (line, column) = (error.line(), error.column());
         let message = error.to_string();
-        let place = format!(" at line {line} column {column}");
-        let message = message.strip_suffix(&place).unwrap_or(&message).to_owned();
+        let suffix = format!(" at line {line} column {column}");
+        let message = message.strip_suffix(&suffix).unwrap_or(&message).to_owned();
         HclError { line, column: column.max(1), message, kind: HclErrorKind::Other }
     })
 }
 
 /// Wraps each object under a key in a single-element list, as HCL does. The root and list elements
 /// are not wrapped.
-pub(super) fn in_the_shape_of_hcl(value: Value) -> Value {
+pub(super) fn to_hcl_shape(value: Value) -> Value {
     match value {
         Value::Object(object) => Value::Object(members(object)),
-        Value::Array(list) => Value::Array(list.into_iter().map(in_the_shape_of_hcl).collect()),
+        Value::Array(list) => Value::Array(list.into_iter().map(to_hcl_shape).collect()),
         other => other,
     }
 }
 
 fn members(object: Map<String, Value>) -> Map<String, Value> {
     let wrap = |value: Value| match value {
-        Value::Object(_) => Value::Array(vec![in_the_shape_of_hcl(value)]),
-        other => in_the_shape_of_hcl(other),
+        Value::Object(_) => Value::Array(vec![to_hcl_shape(value)]),
+        other => to_hcl_shape(other),
     };
     object.into_iter().map(|(key, value)| (key, wrap(value))).collect()
 }
 
 /// Deserializes one value while recording the positions of its keys.
-struct Placed<'t, 'p> {
+struct PositionSeed<'t, 'p> {
     /// Advanced to each key as the parser reaches it.
     cursor: &'p mut Cursor<'t>,
-    places: &'p mut Places,
+    places: &'p mut KeyPositions,
 }
 
 /// An object key. It is owned if it contains escapes, in which case its position is unknown.
 #[derive(serde::Deserialize)]
 struct Key<'t>(#[serde(borrow)] Cow<'t, str>);
 
-impl<'t> DeserializeSeed<'t> for Placed<'t, '_> {
+impl<'t> DeserializeSeed<'t> for PositionSeed<'t, '_> {
     type Value = Value;
 
     fn deserialize<D: Deserializer<'t>>(self, json: D) -> Result<Value, D::Error> {
@@ -60,7 +60,7 @@ impl<'t> DeserializeSeed<'t> for Placed<'t, '_> {
     }
 }
 
-impl<'t> Visitor<'t> for Placed<'t, '_> {
+impl<'t> Visitor<'t> for PositionSeed<'t, '_> {
     type Value = Value;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -93,8 +93,10 @@ impl<'t> Visitor<'t> for Placed<'t, '_> {
 
     fn visit_seq<A: SeqAccess<'t>>(self, mut list: A) -> Result<Value, A::Error> {
         let mut values = Vec::new();
-        let Self { cursor, places } = self;
-        while let Some(value) = list.next_element_seed(Placed { cursor, places })? {
+        let Self { cursor, places: positions } = self;
+        while let Some(value) =
+            list.next_element_seed(PositionSeed { cursor, places: positions })?
+        {
             values.push(value);
         }
         Ok(Value::Array(values))
@@ -102,14 +104,14 @@ impl<'t> Visitor<'t> for Placed<'t, '_> {
 
     fn visit_map<A: MapAccess<'t>>(self, mut object: A) -> Result<Value, A::Error> {
         let mut members = Map::new();
-        let Self { cursor, places } = self;
+        let Self { cursor, places: positions } = self;
         while let Some(Key(key)) = object.next_key()? {
             let position = match &key {
                 Cow::Borrowed(text) => Some(quote_before(text, cursor)),
                 Cow::Owned(_) => None,
             };
-            let places = places.note(&key, position);
-            let value = object.next_value_seed(Placed { cursor, places })?;
+            let positions = positions.record(&key, position);
+            let value = object.next_value_seed(PositionSeed { cursor, places: positions })?;
             members.insert(key.into_owned(), value);
         }
         Ok(Value::Object(members))

@@ -38,7 +38,7 @@ impl<'a> Lexer<'a> {
 }
 
 fn scan<'a>(cursor: &mut Cursor<'a>) -> Result<Token<'a>, HclError> {
-    skip_blanks_and_comments(cursor)?;
+    skip_whitespace_and_comments(cursor)?;
     let (position, start) = (cursor.position(), cursor.rest());
     let kind = match cursor.peek() {
         None => Kind::EndOfFile,
@@ -47,7 +47,7 @@ fn scan<'a>(cursor: &mut Cursor<'a>) -> Result<Token<'a>, HclError> {
         Some(_) if number::starts(start) => number::read(cursor)?,
         Some(first) if starts_identifier(first) => identifier(cursor),
         Some(first) => {
-            let kind = punctuation(first).ok_or_else(|| illegal(first, position))?;
+            let kind = punctuation(first).ok_or_else(|| illegal_char_message(first, position))?;
             cursor.bump();
             kind
         }
@@ -55,7 +55,7 @@ fn scan<'a>(cursor: &mut Cursor<'a>) -> Result<Token<'a>, HclError> {
     Ok(Token { kind, position, text: cursor.since(start) })
 }
 
-fn skip_blanks_and_comments(cursor: &mut Cursor<'_>) -> Result<(), HclError> {
+fn skip_whitespace_and_comments(cursor: &mut Cursor<'_>) -> Result<(), HclError> {
     loop {
         match cursor.peek() {
             Some(' ' | '\t' | '\n' | '\r') => {
@@ -108,7 +108,7 @@ fn starts_identifier(c: char) -> bool {
 
 /// Returns the error for an illegal character, with a hint for typographic quotes and no-break
 /// spaces.
-fn illegal(c: char, position: Position) -> HclError {
+fn illegal_char_message(c: char, position: Position) -> HclError {
     let advice = match c {
         '\0' => return position.error("unexpected null character (0x00)"),
         '\u{a0}' => "illegal char: a no-break space; write an ordinary one",

@@ -6,7 +6,7 @@ use super::{HclError, HclErrorKind, Position, cursor::Cursor, token::Kind};
 use crate::strconv::signed;
 
 /// Integral floats below this magnitude are stored as integers, because they print identically.
-const LARGEST_WHOLE_FLOAT: f64 = 1e15;
+const MAX_INTEGRAL_FLOAT: f64 = 1e15;
 
 /// Returns `true` if `text` starts with a digit, optionally after `-` or `.`.
 pub(super) fn starts(text: &str) -> bool {
@@ -18,8 +18,8 @@ pub(super) fn read(cursor: &mut Cursor<'_>) -> Result<Kind, HclError> {
     let (position, start) = (cursor.position(), cursor.rest());
     let mut previous = cursor.bump();
     while let Some(next) = cursor.peek() {
-        let signs_exponent = matches!(next, '+' | '-') && matches!(previous, Some('e' | 'E'));
-        if !(next.is_alphanumeric() || next == '_' || next == '.' || signs_exponent) {
+        let is_exponent_sign = matches!(next, '+' | '-') && matches!(previous, Some('e' | 'E'));
+        if !(next.is_alphanumeric() || next == '_' || next == '.' || is_exponent_sign) {
             break;
         }
         previous = cursor.bump();
@@ -29,19 +29,19 @@ pub(super) fn read(cursor: &mut Cursor<'_>) -> Result<Kind, HclError> {
 
 fn value(text: &str, position: Position) -> Result<Kind, HclError> {
     let error = |message: String| position.error(message);
-    let (negative, size) = match text.strip_prefix('-') {
-        Some(size) => (true, size),
+    let (negative, magnitude) = match text.strip_prefix('-') {
+        Some(magnitude) => (true, magnitude),
         None => (false, text),
     };
-    if let Some(digits) = size.strip_prefix("0x").or_else(|| size.strip_prefix("0X")) {
+    if let Some(digits) = magnitude.strip_prefix("0x").or_else(|| magnitude.strip_prefix("0X")) {
         return integer(negative, digits, 16, "illegal hexadecimal number").map_err(error);
     }
-    if size.bytes().all(|byte| byte.is_ascii_digit()) {
-        return match size.strip_prefix('0') {
+    if magnitude.bytes().all(|byte| byte.is_ascii_digit()) {
+        return match magnitude.strip_prefix('0') {
             Some(digits) if !digits.is_empty() => {
                 integer(negative, digits, 8, "illegal octal number")
             }
-            _ => integer(negative, size, 10, "illegal number"),
+            _ => integer(negative, magnitude, 10, "illegal number"),
         }
         .map_err(error);
     }
@@ -55,16 +55,17 @@ fn integer(negative: bool, digits: &str, radix: u32, illegal: &str) -> Result<Ki
     if digits.is_empty() || !digits.chars().all(|c| c.is_digit(radix)) {
         return Err(illegal.to_owned());
     }
-    let size = u64::from_str_radix(digits, radix).ok();
-    size.and_then(|size| signed(negative, size))
+    let magnitude = u64::from_str_radix(digits, radix).ok();
+    magnitude
+        .and_then(|magnitude| signed(negative, magnitude))
         .map(|value| Kind::Integer(value.into()))
         .ok_or_else(|| "number out of range: at most 63 bits and a sign".to_owned())
 }
 
 fn float(text: &str) -> Option<Kind> {
-    let only_decimal = |c: char| c.is_ascii_digit() || matches!(c, '.' | 'e' | 'E' | '+' | '-');
-    let value: f64 = text.chars().all(only_decimal).then(|| text.parse().ok())??;
-    if value.fract() == 0.0 && value.abs() < LARGEST_WHOLE_FLOAT {
+    let is_float_char = |c: char| c.is_ascii_digit() || matches!(c, '.' | 'e' | 'E' | '+' | '-');
+    let value: f64 = text.chars().all(is_float_char).then(|| text.parse().ok())??;
+    if value.fract() == 0.0 && value.abs() < MAX_INTEGRAL_FLOAT {
         return Some(Kind::Float((value as i64).into()));
     }
     Number::from_f64(value).map(Kind::Float)

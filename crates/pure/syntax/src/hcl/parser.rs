@@ -3,18 +3,18 @@
 use serde_json::{Map, Value};
 
 use super::{
-    HclError, HclErrorKind, MAX_DEPTH, Places, Position,
+    HclError, HclErrorKind, KeyPositions, MAX_DEPTH, Position,
     fold::{self, Item},
     lexer::Lexer,
     token::{Kind, Token},
 };
 
 /// Parses an HCL document into an object and its key positions.
-pub(super) fn parse(text: &str) -> Result<(Value, Places), HclError> {
+pub(super) fn parse(text: &str) -> Result<(Value, KeyPositions), HclError> {
     let mut parser = Parser { lexer: Lexer::new(text), depth: 0 };
-    let mut places = Places::default();
-    let object = parser.items(false, &mut places)?;
-    Ok((Value::Object(object), places))
+    let mut positions = KeyPositions::default();
+    let object = parser.items(false, &mut positions)?;
+    Ok((Value::Object(object), positions))
 }
 
 struct Parser<'a> {
@@ -29,14 +29,14 @@ impl Parser<'_> {
     fn items(
         &mut self,
         in_braces: bool,
-        places: &mut Places,
+        positions: &mut KeyPositions,
     ) -> Result<Map<String, Value>, HclError> {
         let mut object = Map::new();
         loop {
             match self.lexer.peek()?.kind {
                 Kind::EndOfFile => return Ok(object),
                 Kind::RightBrace if in_braces => return Ok(object),
-                _ => self.item(&mut object, places)?,
+                _ => self.item(&mut object, positions)?,
             }
             if self.lexer.peek()?.kind == Kind::Comma {
                 self.lexer.next()?;
@@ -48,22 +48,22 @@ impl Parser<'_> {
     fn item(
         &mut self,
         object: &mut Map<String, Value>,
-        places: &mut Places,
+        positions: &mut KeyPositions,
     ) -> Result<(), HclError> {
         let (keys, token) = keys(&mut self.lexer)?;
         let labels = keys.len().saturating_sub(1);
-        self.deepen(labels, &token)?;
-        let mut inside = places;
+        self.descend(labels, &token)?;
+        let mut scope = positions;
         let mut names = Vec::with_capacity(keys.len());
         for key in keys {
             let position = key.position;
             let name = key_text(key);
-            inside = inside.note(&name, Some(position));
+            scope = scope.record(&name, Some(position));
             names.push(name);
         }
         let value = match token.kind {
-            Kind::Assign => self.value(inside)?,
-            _ => self.nested(&token, inside, Self::block)?,
+            Kind::Assign => self.value(scope)?,
+            _ => self.nested(&token, scope, Self::block)?,
         };
         self.depth -= labels;
         let mut names = names.into_iter();
@@ -73,11 +73,11 @@ impl Parser<'_> {
     }
 
     /// Parses the value after `=`.
-    fn value(&mut self, places: &mut Places) -> Result<Value, HclError> {
+    fn value(&mut self, positions: &mut KeyPositions) -> Result<Value, HclError> {
         let token = self.lexer.next()?;
         match token.kind {
-            Kind::LeftBrace => self.nested(&token, places, Self::block),
-            Kind::LeftBracket => self.nested(&token, places, Self::list),
+            Kind::LeftBrace => self.nested(&token, positions, Self::block),
+            Kind::LeftBracket => self.nested(&token, positions, Self::list),
             Kind::EndOfFile => Err(token.error("value expected after '=', got: EOF")),
             kind => literal(kind).map_err(|kind| {
                 let (Position { line, column }, name) = (token.position, kind.name());
@@ -90,8 +90,8 @@ impl Parser<'_> {
     }
 
     /// Parses a block, after its opening brace.
-    fn block(&mut self, places: &mut Places) -> Result<Value, HclError> {
-        let object = self.items(true, places)?;
+    fn block(&mut self, positions: &mut KeyPositions) -> Result<Value, HclError> {
+        let object = self.items(true, positions)?;
         let end = self.lexer.next()?;
         if end.kind != Kind::RightBrace {
             let name = end.kind.name();
@@ -102,7 +102,7 @@ impl Parser<'_> {
 
     /// Parses a list, after its opening bracket. Extra commas are allowed, as is a missing one
     /// after a nested list.
-    fn list(&mut self, places: &mut Places) -> Result<Value, HclError> {
+    fn list(&mut self, positions: &mut KeyPositions) -> Result<Value, HclError> {
         let mut list = Vec::new();
         let mut needs_comma = false;
         loop {
@@ -116,9 +116,9 @@ impl Parser<'_> {
                         "error parsing list, expected comma or list end, got: {name}"
                     )));
                 }
-                Kind::LeftBracket => list.push(self.nested(&token, places, Self::list)?),
+                Kind::LeftBracket => list.push(self.nested(&token, positions, Self::list)?),
                 Kind::LeftBrace => {
-                    list.push(self.nested(&token, places, Self::block)?);
+                    list.push(self.nested(&token, positions, Self::block)?);
                     needs_comma = true;
                 }
                 kind => {
@@ -137,17 +137,17 @@ impl Parser<'_> {
     fn nested(
         &mut self,
         opening: &Token<'_>,
-        places: &mut Places,
-        read: fn(&mut Self, &mut Places) -> Result<Value, HclError>,
+        positions: &mut KeyPositions,
+        read: fn(&mut Self, &mut KeyPositions) -> Result<Value, HclError>,
     ) -> Result<Value, HclError> {
-        self.deepen(1, opening)?;
-        let value = read(self, places)?;
+        self.descend(1, opening)?;
+        let value = read(self, positions)?;
         self.depth -= 1;
         Ok(value)
     }
 
     /// Increases the nesting depth by `levels`, enforcing the limit.
-    fn deepen(&mut self, levels: usize, opening: &Token<'_>) -> Result<(), HclError> {
+    fn descend(&mut self, levels: usize, opening: &Token<'_>) -> Result<(), HclError> {
         self.depth += levels;
         if self.depth > MAX_DEPTH {
             return Err(opening.error(format!("nested deeper than {MAX_DEPTH} levels")));

@@ -44,8 +44,8 @@ pub(super) fn read(cursor: &mut Cursor<'_>) -> Result<String, HclError> {
 fn unescape(cursor: &mut Cursor<'_>, bytes: &mut Vec<u8>) -> Result<(), HclError> {
     const ILLEGAL: &str = "illegal char escape";
     let start = cursor.position();
-    let (escaped, length) = escape::read(cursor.rest()).map_err(|good| {
-        (0..good).for_each(|_| _ = cursor.bump());
+    let (escaped, length) = escape::read(cursor.rest()).map_err(|valid_len| {
+        (0..valid_len).for_each(|_| _ = cursor.bump());
         cursor.error(ILLEGAL)
     })?;
     (0..length).for_each(|_| _ = cursor.bump());

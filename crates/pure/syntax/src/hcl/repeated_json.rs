@@ -5,32 +5,32 @@ use std::fmt;
 use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::{Map, Value};
 
-use super::{HclError, HclErrorKind, Places, json};
+use super::{HclError, HclErrorKind, KeyPositions, json};
 
 /// Like [`json::parse`], but joins objects and lists under a repeated key into one list. For
 /// repeated scalars, the last one wins.
-pub fn parse(text: &str) -> Result<(Value, Places), HclError> {
-    let (_, places) = json::parse(text)?;
+pub fn parse(text: &str) -> Result<(Value, KeyPositions), HclError> {
+    let (_, positions) = json::parse(text)?;
     let Joined(value) = serde_json::from_str(text).map_err(|error| HclError {
         line: error.line(),
         column: error.column().max(1),
         message: error.to_string(),
         kind: HclErrorKind::Other,
     })?;
-    Ok((value, places))
+    Ok((value, positions))
 }
 
 struct Joined(Value);
 
 impl<'t> Deserialize<'t> for Joined {
     fn deserialize<D: Deserializer<'t>>(json: D) -> Result<Self, D::Error> {
-        json.deserialize_any(Joining).map(Self)
+        json.deserialize_any(JoinVisitor).map(Self)
     }
 }
 
-struct Joining;
+struct JoinVisitor;
 
-impl<'t> Visitor<'t> for Joining {
+impl<'t> Visitor<'t> for JoinVisitor {
     type Value = Value;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

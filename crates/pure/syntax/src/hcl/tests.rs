@@ -256,8 +256,8 @@ fn nesting_is_bounded() {
     let labels = format!("a {} {{}}", "\"b\" ".repeat(100_000));
     assert!(message(&labels).ends_with("nested deeper than 100 levels"));
     assert!(message(&"{\"a\":".repeat(100_000)).contains("recursion limit exceeded"));
-    let fits = format!("a = {}{}", "[".repeat(MAX_DEPTH), "]".repeat(MAX_DEPTH));
-    assert!(parse(&fits).is_ok());
+    let at_limit = format!("a = {}{}", "[".repeat(MAX_DEPTH), "]".repeat(MAX_DEPTH));
+    assert!(parse(&at_limit).is_ok());
 }
 
 #[test]

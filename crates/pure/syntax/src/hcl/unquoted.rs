@@ -8,10 +8,10 @@ pub(super) fn explain(text: &str, error: HclError) -> HclError {
         return error;
     }
     let line = text.split('\n').nth(error.line.saturating_sub(1)).unwrap_or_default();
-    let Some((at, _)) = line.char_indices().nth(error.column.saturating_sub(1)) else {
+    let Some((offset, _)) = line.char_indices().nth(error.column.saturating_sub(1)) else {
         return error;
     };
-    let (before, rest) = line.split_at(at);
+    let (before, rest) = line.split_at(offset);
     let word = rest
         .split(|c: char| c.is_whitespace() || matches!(c, ',' | ']' | '}' | '{' | '"' | '=' | '#'))
         .next()

@@ -1,111 +1,111 @@
 //! Single-pass parser and evaluator. Every branch is evaluated, even if its result is unused, so
 //! that errors surface immediately.
 
-use super::{Names, Problem, Value};
+use super::{InterpolationScope, Problem, Value};
 
 /// Maximum nesting depth of expressions.
 const MAX_DEPTH: usize = 32;
 
 /// Binary operators, from lowest to highest precedence.
-const LEVELS: [&[&str]; 6] =
+const PRECEDENCE: [&[&str]; 6] =
     [&["||"], &["&&"], &["==", "!="], &["<=", ">=", "<", ">"], &["+", "-"], &["*", "/", "%"]];
 
 pub(super) struct Parser<'t, 'n> {
     rest: &'t str,
-    names: &'n dyn Names,
+    scope: &'n dyn InterpolationScope,
     depth: usize,
 }
 
 impl<'t, 'n> Parser<'t, 'n> {
-    pub(super) const fn new(text: &'t str, names: &'n dyn Names) -> Self {
-        Self { rest: text, names, depth: 0 }
+    pub(super) const fn new(text: &'t str, scope: &'n dyn InterpolationScope) -> Self {
+        Self { rest: text, scope, depth: 0 }
     }
 
-    pub(super) fn whole(mut self) -> Result<String, Problem> {
+    pub(super) fn run(mut self) -> Result<String, Problem> {
         self.text(false)
     }
 
     /// Interpolates until the end of input or, if `in_quotes`, the closing quote.
     fn text(&mut self, in_quotes: bool) -> Result<String, Problem> {
-        let mut done = String::new();
+        let mut output = String::new();
         loop {
             if let Some(rest) = self.rest.strip_prefix("$${") {
-                done.push_str("${");
+                output.push_str("${");
                 self.rest = rest;
-            } else if self.takes("${") {
-                done.push_str(&self.nested(Self::choice)?.to_string());
+            } else if self.eat("${") {
+                output.push_str(&self.nested(Self::conditional)?.to_string());
                 self.expect("}", "\"}\"")?;
-            } else if in_quotes && self.takes("\"") {
-                return Ok(done);
+            } else if in_quotes && self.eat("\"") {
+                return Ok(output);
             } else {
-                let Some(letter) = self.letter() else {
-                    return if in_quotes { Err(self.unexpected("a quote")) } else { Ok(done) };
+                let Some(ch) = self.next_char() else {
+                    return if in_quotes { Err(self.unexpected("a quote")) } else { Ok(output) };
                 };
-                done.push(match letter {
-                    '\\' if in_quotes => match self.letter() {
+                output.push(match ch {
+                    '\\' if in_quotes => match self.next_char() {
                         Some('n') => '\n',
                         Some('t') => '\t',
                         Some(other) => other,
                         None => return Err(self.unexpected("a quote")),
                     },
-                    letter => letter,
+                    ch => ch,
                 });
             }
         }
     }
 
     /// Evaluates `condition ? a : b`, or a plain expression.
-    fn choice(&mut self) -> Result<Value, Problem> {
-        let value = self.operation(0)?;
-        if !self.sees("?") {
+    fn conditional(&mut self) -> Result<Value, Problem> {
+        let value = self.binary(0)?;
+        if !self.eat_token("?") {
             return Ok(value);
         }
-        let Value::Flag(is_first) = value else {
+        let Value::Bool(condition) = value else {
             return Err(Problem::Calculation("a conditional with a non-boolean condition"));
         };
-        let first = self.nested(Self::choice)?;
+        let first = self.nested(Self::conditional)?;
         self.expect(":", "\":\"")?;
-        let second = self.nested(Self::choice)?;
-        Ok(if is_first { first } else { second })
+        let second = self.nested(Self::conditional)?;
+        Ok(if condition { first } else { second })
     }
 
-    fn operation(&mut self, level: usize) -> Result<Value, Problem> {
-        let Some(operators) = LEVELS.get(level) else { return self.signed() };
-        let mut left = self.operation(level + 1)?;
-        while let Some(operator) = operators.iter().find(|operator| self.sees(operator)) {
-            let right = self.operation(level + 1)?;
-            left = calculated(operator, &left, &right)?;
+    fn binary(&mut self, level: usize) -> Result<Value, Problem> {
+        let Some(operators) = PRECEDENCE.get(level) else { return self.unary() };
+        let mut left = self.binary(level + 1)?;
+        while let Some(operator) = operators.iter().find(|operator| self.eat_token(operator)) {
+            let right = self.binary(level + 1)?;
+            left = apply_operator(operator, &left, &right)?;
         }
         Ok(left)
     }
 
-    fn signed(&mut self) -> Result<Value, Problem> {
-        if self.sees("!") {
-            return match self.nested(Self::signed)? {
-                Value::Flag(flag) => Ok(Value::Flag(!flag)),
+    fn unary(&mut self) -> Result<Value, Problem> {
+        if self.eat_token("!") {
+            return match self.nested(Self::unary)? {
+                Value::Bool(flag) => Ok(Value::Bool(!flag)),
                 _ => Err(Problem::Calculation("the negation of a non-boolean")),
             };
         }
-        if self.sees("-") {
-            let value = self.nested(Self::signed)?;
-            return calculated("-", &Value::Number(0), &value);
+        if self.eat_token("-") {
+            let value = self.nested(Self::unary)?;
+            return apply_operator("-", &Value::Number(0), &value);
         }
         self.value()
     }
 
     fn value(&mut self) -> Result<Value, Problem> {
-        if self.sees("\"") {
+        if self.eat_token("\"") {
             return Ok(Value::Text(self.nested(|parser| parser.text(true))?));
         }
-        if self.sees("(") {
-            let value = self.nested(Self::choice)?;
+        if self.eat_token("(") {
+            let value = self.nested(Self::conditional)?;
             self.expect(")", "\")\"")?;
             return Ok(value);
         }
-        let is_in_word = |letter: char| letter.is_alphanumeric() || "._-".contains(letter);
-        let end = match self.rest.starts_with(|letter: char| letter.is_ascii_digit()) {
-            true => self.rest.find(|letter: char| !letter.is_ascii_digit()),
-            false => self.rest.find(|letter: char| !is_in_word(letter)),
+        let is_in_word = |ch: char| ch.is_alphanumeric() || "._-".contains(ch);
+        let end = match self.rest.starts_with(|ch: char| ch.is_ascii_digit()) {
+            true => self.rest.find(|ch: char| !ch.is_ascii_digit()),
+            false => self.rest.find(|ch: char| !is_in_word(ch)),
         };
         let (word, rest) = self.rest.split_at(end.unwrap_or(self.rest.len()));
         if word.is_empty() {
@@ -116,15 +116,15 @@ impl<'t, 'n> Parser<'t, 'n> {
             return Ok(Value::Number(number));
         }
         if let Ok(flag) = word.parse() {
-            return Ok(Value::Flag(flag));
+            return Ok(Value::Bool(flag));
         }
-        if self.sees("(") {
-            let argument = self.nested(Self::choice)?;
+        if self.eat_token("(") {
+            let argument = self.nested(Self::conditional)?;
             self.expect(")", "\")\"")?;
-            let called = self.names.call(word, &argument);
-            return called.map(Value::Text).ok_or_else(|| Problem::Function(word.to_owned()));
+            let result = self.scope.call(word, &argument);
+            return result.map(Value::Text).ok_or_else(|| Problem::Function(word.to_owned()));
         }
-        let value = self.names.variable(word);
+        let value = self.scope.variable(word);
         value.map(Value::Text).ok_or_else(|| Problem::Variable(word.to_owned()))
     }
 
@@ -141,60 +141,60 @@ impl<'t, 'n> Parser<'t, 'n> {
         read
     }
 
-    fn letter(&mut self) -> Option<char> {
-        let mut letters = self.rest.chars();
-        let letter = letters.next();
-        self.rest = letters.as_str();
-        letter
+    fn next_char(&mut self) -> Option<char> {
+        let mut chars = self.rest.chars();
+        let ch = chars.next();
+        self.rest = chars.as_str();
+        ch
     }
 
-    fn takes(&mut self, token: &str) -> bool {
+    fn eat(&mut self, token: &str) -> bool {
         let rest = self.rest.strip_prefix(token);
         self.rest = rest.unwrap_or(self.rest);
         rest.is_some()
     }
 
-    /// Like [`Self::takes`], but skips leading whitespace.
-    fn sees(&mut self, token: &str) -> bool {
+    /// Like [`Self::eat`], but skips leading whitespace.
+    fn eat_token(&mut self, token: &str) -> bool {
         self.rest = self.rest.trim_start();
-        self.takes(token)
+        self.eat(token)
     }
 
     fn expect(&mut self, token: &str, expected: &'static str) -> Result<(), Problem> {
-        if self.sees(token) { Ok(()) } else { Err(self.unexpected(expected)) }
+        if self.eat_token(token) { Ok(()) } else { Err(self.unexpected(expected)) }
     }
 
     fn unexpected(&self, expected: &'static str) -> Problem {
         let next = self.rest.chars().next();
-        let found = next.map_or_else(|| "the end".to_owned(), |letter| format!("{letter:?}"));
+        let found = next.map_or_else(|| "the end".to_owned(), |ch| format!("{ch:?}"));
         Problem::Unexpected { expected, found: found.replace('\'', "\"") }
     }
 }
 
-fn calculated(operator: &str, left: &Value, right: &Value) -> Result<Value, Problem> {
-    use Value::{Flag, Number};
-    let of_numbers = |calculate: fn(i64, i64) -> Option<i64>, noun| {
+fn apply_operator(operator: &str, left: &Value, right: &Value) -> Result<Value, Problem> {
+    use Value::{Bool, Number};
+    let arithmetic = |calculate: fn(i64, i64) -> Option<i64>, description| {
         match (left, right) {
             (Number(left), Number(right)) => calculate(*left, *right).map(Number),
             _ => None,
         }
-        .ok_or(Problem::Calculation(noun))
+        .ok_or(Problem::Calculation(description))
     };
     match (operator, left, right) {
-        ("||", Flag(left), Flag(right)) => Ok(Flag(*left || *right)),
-        ("&&", Flag(left), Flag(right)) => Ok(Flag(*left && *right)),
+        ("||", Bool(left), Bool(right)) => Ok(Bool(*left || *right)),
+        ("&&", Bool(left), Bool(right)) => Ok(Bool(*left && *right)),
         // Equality compares string forms, so a number equals its decimal string.
-        ("==", ..) => Ok(Flag(left.to_string() == right.to_string())),
-        ("!=", ..) => Ok(Flag(left.to_string() != right.to_string())),
-        ("<", Number(left), Number(right)) => Ok(Flag(left < right)),
-        (">", Number(left), Number(right)) => Ok(Flag(left > right)),
-        ("<=", Number(left), Number(right)) => Ok(Flag(left <= right)),
-        (">=", Number(left), Number(right)) => Ok(Flag(left >= right)),
-        ("+", ..) => of_numbers(i64::checked_add, "a sum"),
-        ("-", ..) => of_numbers(i64::checked_sub, "a difference"),
-        ("*", ..) => of_numbers(i64::checked_mul, "a product"),
-        ("/", ..) => of_numbers(i64::checked_div, "a quotient"),
-        ("%", ..) => of_numbers(i64::checked_rem, "a remainder"),
+        ("==", ..) => Ok(Bool(left.to_string() == right.to_string())),
+        ("!=", ..) => Ok(Bool(left.to_string() != right.to_string())),
+        ("<", Number(left), Number(right)) => Ok(Bool(left < right)),
+        (">", Number(left), Number(right)) => Ok(Bool(left > right)),
+        ("<=", Number(left), Number(right)) => Ok(Bool(left <= right)),
+        (">=", Number(left), Number(right)) => Ok(Bool(left >= right)),
+        ("+", ..) => arithmetic(i64::checked_add, "a sum"),
+        ("-", ..) => arithmetic(i64::checked_sub, "a difference"),
+        ("*", ..) => arithmetic(i64::checked_mul, "a product"),
+        ("/", ..) => arithmetic(i64::checked_div, "a quotient"),
+        ("%", ..) => arithmetic(i64::checked_rem, "a remainder"),
         _ => Err(Problem::Calculation("an operation on incompatible types")),
     }
 }

@@ -5,7 +5,7 @@
 #[derive(Clone, Copy, Debug)]
 pub struct Budget {
     limit: u64,
-    left: u64,
+    remaining: u64,
 }
 
 /// The work would exceed a [`Budget`] of this many steps.
@@ -15,12 +15,12 @@ pub struct TooCostly(pub u64);
 
 impl Budget {
     pub const fn new(limit: u64) -> Self {
-        Self { limit, left: limit }
+        Self { limit, remaining: limit }
     }
 
     /// Returns the number of unspent steps.
-    pub const fn left(&self) -> u64 {
-        self.left
+    pub const fn remaining(&self) -> u64 {
+        self.remaining
     }
 
     /// Charges work that is about to be done.
@@ -28,7 +28,7 @@ impl Budget {
     /// # Errors
     /// Fails if the budget is insufficient, in which case the work must be skipped.
     pub fn spend(&mut self, steps: u64) -> Result<(), TooCostly> {
-        self.left = self.left.checked_sub(steps).ok_or(TooCostly(self.limit))?;
+        self.remaining = self.remaining.checked_sub(steps).ok_or(TooCostly(self.limit))?;
         Ok(())
     }
 }

@@ -39,17 +39,17 @@ static CASED: LazyLock<ClassUnicode> = LazyLock::new(|| {
 });
 
 /// Parses classes from the start of `rest`, charging their size to `memory`.
-pub(super) struct Classes<'t, 'p> {
+pub(super) struct ClassParser<'t, 'p> {
     pub(super) rest: &'p mut &'t str,
     pub(super) memory: &'p mut Budget,
     pub(super) ignore_case: bool,
 }
 
-impl Classes<'_, '_> {
+impl ClassParser<'_, '_> {
     /// Parses what follows `[`, up to and including `]`.
     pub(super) fn bracketed(&mut self) -> Result<ClassUnicode, PatternError> {
         let is_negated = self.take("^");
-        let (mut written, mut named) = (Vec::new(), Vec::new());
+        let (mut explicit, mut named) = (Vec::new(), Vec::new());
         let (mut is_first, mut may_have_posix) = (true, true);
         // A `]` at the start is a literal.
         while std::mem::take(&mut is_first) || !self.take("]") {
@@ -65,10 +65,10 @@ impl Classes<'_, '_> {
             }
             match self.escaped()? {
                 Some(class) => named.extend_from_slice(class.ranges()),
-                None => written.extend(self.range()?),
+                None => explicit.extend(self.range()?),
             }
         }
-        let mut class = self.finish(ClassUnicode::new(written), false)?;
+        let mut class = self.finish(ClassUnicode::new(explicit), false)?;
         class.union(&ClassUnicode::new(named));
         if is_negated {
             class.negate();
@@ -81,9 +81,9 @@ impl Classes<'_, '_> {
         let Some((head, rest)) = self.rest.split_at_checked(2) else { return Ok(None) };
         let mut is_negated = head.ends_with(|letter: char| letter.is_ascii_uppercase());
         let (class, rest) = match head {
-            r"\d" | r"\D" => (of_ranges(DIGIT), rest),
-            r"\w" | r"\W" => (of_ranges(WORD), rest),
-            r"\s" | r"\S" => (of_ranges(&[('\t', '\n'), ('\x0c', '\r'), (' ', ' ')]), rest),
+            r"\d" | r"\D" => (from_ranges(DIGIT), rest),
+            r"\w" | r"\W" => (from_ranges(WORD), rest),
+            r"\s" | r"\S" => (from_ranges(&[('\t', '\n'), ('\x0c', '\r'), (' ', ' ')]), rest),
             r"\p" | r"\P" => {
                 let split = match rest.strip_prefix('{') {
                     Some(braced) => braced.split_once('}'),
@@ -116,7 +116,7 @@ impl Classes<'_, '_> {
         let plain = name.strip_prefix('^').unwrap_or(name);
         let (_, ranges) = POSIX.iter().find(|(known, _)| *known == plain).ok_or(UNKNOWN)?;
         *self.rest = rest;
-        self.finish(of_ranges(ranges), name.starts_with('^')).map(Some)
+        self.finish(from_ranges(ranges), name.starts_with('^')).map(Some)
     }
 
     fn range(&mut self) -> Result<Option<ClassUnicodeRange>, PatternError> {
@@ -177,7 +177,7 @@ fn characters(low: u32, high: u32) -> Option<ClassUnicodeRange> {
     (low <= high).then(|| ClassUnicodeRange::new(low, high))
 }
 
-fn of_ranges(ranges: &[(char, char)]) -> ClassUnicode {
+fn from_ranges(ranges: &[(char, char)]) -> ClassUnicode {
     ClassUnicode::new(ranges.iter().map(|(low, high)| ClassUnicodeRange::new(*low, *high)))
 }
 
@@ -198,7 +198,7 @@ fn from_tables(class: &str) -> Option<ClassUnicode> {
         HirKind::Class(Class::Unicode(class)) => Some(class),
         HirKind::Literal(literal) => {
             let only = str::from_utf8(&literal.0).ok()?.chars().next()?;
-            Some(of_ranges(&[(only, only)]))
+            Some(from_ranges(&[(only, only)]))
         }
         _ => None,
     }

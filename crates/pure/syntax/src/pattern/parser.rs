@@ -2,7 +2,7 @@
 
 use regex_syntax::hir::{Capture, Class, Dot, Hir, HirKind, Look, Repetition};
 
-use super::{Budget, MAX_DEPTH, Parsed, PatternError, class::Classes, escape};
+use super::{Budget, MAX_DEPTH, Parsed, PatternError, class::ClassParser, escape};
 
 /// Maximum count of a repetition, and maximum product of nested counts, as in Go.
 const MAX_REPEAT: u32 = 1_000;
@@ -65,8 +65,8 @@ impl Node {
     }
 
     fn joined(nodes: Vec<Self>, join: fn(Vec<Hir>) -> Hir) -> Self {
-        let below = nodes.iter().map(|node| node.depth).max().unwrap_or(0);
-        let depth = below + u32::from(nodes.len() > 1);
+        let child_depth = nodes.iter().map(|node| node.depth).max().unwrap_or(0);
+        let depth = child_depth + u32::from(nodes.len() > 1);
         let repeats = nodes.iter().map(|node| node.repeats).max().unwrap_or(1);
         Self { hir: join(nodes.into_iter().map(|node| node.hir).collect()), depth, repeats }
     }
@@ -161,7 +161,7 @@ impl<'t> Parser<'t, '_> {
 
     fn atom(&mut self) -> Result<Hir, PatternError> {
         let Flags { multi_line, dot_matches_newline, .. } = self.flags;
-        for (written, look) in [
+        for (token, look) in [
             ("^", if multi_line { Look::StartLF } else { Look::Start }),
             ("$", if multi_line { Look::EndLF } else { Look::End }),
             (r"\A", Look::Start),
@@ -169,7 +169,7 @@ impl<'t> Parser<'t, '_> {
             (r"\b", Look::WordAscii),
             (r"\B", Look::WordAsciiNegate),
         ] {
-            if self.take(written) {
+            if self.take(token) {
                 return Ok(Hir::look(look));
             }
         }
@@ -256,8 +256,12 @@ impl<'t> Parser<'t, '_> {
         }
     }
 
-    fn classes(&mut self) -> Classes<'t, '_> {
-        Classes { rest: &mut self.rest, memory: self.memory, ignore_case: self.flags.ignore_case }
+    fn classes(&mut self) -> ClassParser<'t, '_> {
+        ClassParser {
+            rest: &mut self.rest,
+            memory: self.memory,
+            ignore_case: self.flags.ignore_case,
+        }
     }
 
     fn charge(&mut self, bytes: u64) -> Result<(), PatternError> {

@@ -17,8 +17,8 @@ const FOLDED_CLASS_COST: usize = 128 * 1024;
 pub(super) fn parse(text: &str, memory: &mut Budget) -> Option<Parsed> {
     let count = |marks: &[&str]| marks.iter().map(|mark| text.matches(mark).count()).sum::<usize>();
     let may_fold = text.contains("(?") && text.contains('i');
-    let each = if may_fold { FOLDED_CLASS_COST } else { CLASS_COST };
-    let cost = each * count(&["[", r"\p", r"\P"]) + CLASS_COST * count(&[r"\w", r"\W"]);
+    let class_cost = if may_fold { FOLDED_CLASS_COST } else { CLASS_COST };
+    let cost = class_cost * count(&["[", r"\p", r"\P"]) + CLASS_COST * count(&[r"\w", r"\W"]);
     if text.len() > MAX_LENGTH || memory.spend(cost as u64).is_err() {
         return None;
     }

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::*;
 
-fn go(text: &str) -> Result<Pattern, PatternError> {
+fn compile_go(text: &str) -> Result<Pattern, PatternError> {
     Compiler::new(Dialect::Go, 2 * MAX_SIZE).compile(text)
 }
 
@@ -40,7 +40,7 @@ fn syntax_and_semantics_match_go() {
         (r"^(a(?i)b|c)d$", "Cd", "CD"),
         (r"^\p{^Greek}$", "a", "α"),
     ] {
-        for compiled in [go(pattern).unwrap(), Pattern::new(pattern).unwrap()] {
+        for compiled in [compile_go(pattern).unwrap(), Pattern::new(pattern).unwrap()] {
             assert!(compiled.is_match(matching), "{pattern} on {matching}");
             assert!(!compiled.is_match(other), "{pattern} on {other}");
         }
@@ -52,13 +52,13 @@ fn syntax_and_semantics_match_go() {
 /// match, and without the empty groups at the end.
 #[test]
 fn generated_patterns_match_recorded_consul_results() {
-    let (mut valid, mut matches, mut wrong) = (0, 0, Vec::new());
+    let (mut valid, mut matches, mut mismatches) = (0, 0, Vec::new());
     for line in include_str!("../../tests/data/regexps.jsonl").lines() {
         let (text, results): (String, Option<Vec<(String, Value)>>) =
             serde_json::from_str(line).unwrap();
-        let strict = go(&text);
+        let strict = compile_go(&text);
         if strict.is_ok() != results.is_some() {
-            wrong.push(format!("{text:?}: {:?}", strict.as_ref().map(drop)));
+            mismatches.push(format!("{text:?}: {:?}", strict.as_ref().map(drop)));
         }
         let (Ok(strict), Some(results)) = (strict, results) else { continue };
         valid += 1;
@@ -68,11 +68,11 @@ fn generated_patterns_match_recorded_consul_results() {
             while groups.as_mut().and_then(|all| all.pop_if(|last| last.is_empty())).is_some() {}
             matches += usize::from(groups.is_some());
             if strict.is_match(&subject) != groups.is_some() || json!(groups) != expected {
-                wrong.push(format!("{text:?} on {subject:?}: {groups:?}, not {expected}"));
+                mismatches.push(format!("{text:?} on {subject:?}: {groups:?}, not {expected}"));
             }
         }
     }
-    assert!(wrong.is_empty(), "{} differences:\n{}", wrong.len(), wrong.join("\n"));
+    assert!(mismatches.is_empty(), "{} differences:\n{}", mismatches.len(), mismatches.join("\n"));
     assert!(valid > 300 && matches > 500, "the sample has {valid} patterns, {matches} matches");
 }
 
@@ -81,7 +81,7 @@ fn rust_only_syntax_works_outside_selectors() {
     for (pattern, matching) in
         [(r"(?x) w e b", "web"), (r"\u{e9}", "é"), ("^a++$", "aa"), (r"\p{Alphabetic}", "a")]
     {
-        assert!(matches!(go(pattern), Err(PatternError::Syntax(_))), "{pattern}");
+        assert!(matches!(compile_go(pattern), Err(PatternError::Syntax(_))), "{pattern}");
         assert_eq!(Pattern::new(pattern).unwrap().groups(matching), [matching], "{pattern}");
     }
 }
@@ -92,7 +92,10 @@ fn rejects_invalid_and_deeply_nested_patterns() {
     assert_eq!(error, "unclosed group");
     assert!(Pattern::new("a{1000}{1000}{1000}").is_err());
     assert_eq!(Pattern::new(&"(".repeat(500)).unwrap_err(), PatternError::TooDeep);
-    assert_eq!(go(&format!("a{}", "*(?i)".repeat(500))).unwrap_err(), PatternError::TooDeep);
+    assert_eq!(
+        compile_go(&format!("a{}", "*(?i)".repeat(500))).unwrap_err(),
+        PatternError::TooDeep
+    );
 }
 
 #[test]

@@ -8,13 +8,13 @@ use crate::url;
 /// An ACL list page, or the page of one ACL object.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Acl {
-    pub noun: Noun,
-    pub open: Opened,
+    pub kind: AclKind,
+    pub open: AclView,
 }
 
 /// A type of ACL object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Noun {
+pub enum AclKind {
     Tokens,
     Policies,
     Roles,
@@ -23,7 +23,7 @@ pub enum Noun {
 
 /// The view of an ACL page.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Opened {
+pub enum AclView {
     List,
     /// The form that creates an object.
     New,
@@ -31,7 +31,7 @@ pub enum Opened {
     One(Str),
 }
 
-impl Noun {
+impl AclKind {
     /// All types, in tab order.
     pub(crate) const ALL: [Self; 4] =
         [Self::Tokens, Self::Policies, Self::Roles, Self::AuthMethods];
@@ -61,24 +61,24 @@ impl Acl {
     /// Parses the path segments after `acls`.
     pub(super) fn parse(parts: &[&str]) -> Option<Self> {
         let Some((first, rest)) = parts.split_first().filter(|(first, _)| !first.is_empty()) else {
-            return Some(Self { noun: Noun::Tokens, open: Opened::List });
+            return Some(Self { kind: AclKind::Tokens, open: AclView::List });
         };
-        let noun = Noun::ALL.into_iter().find(|noun| noun.path() == *first)?;
+        let kind = AclKind::ALL.into_iter().find(|kind| kind.path() == *first)?;
         let open = match rest.first() {
-            None | Some(&"") => Opened::List,
-            Some(&"create") if noun != Noun::AuthMethods => Opened::New,
-            Some(name) => Opened::One((*name).into()),
+            None | Some(&"") => AclView::List,
+            Some(&"create") if kind != AclKind::AuthMethods => AclView::New,
+            Some(name) => AclView::One((*name).into()),
         };
-        Some(Self { noun, open })
+        Some(Self { kind, open })
     }
 
     /// Returns the path relative to the datacenter.
     pub(crate) fn path(&self) -> String {
-        let list = format!("acls/{}", self.noun.path());
+        let list = format!("acls/{}", self.kind.path());
         match &self.open {
-            Opened::List => list,
-            Opened::New => list + "/create",
-            Opened::One(name) => format!("{list}/{}", url::segment(name)),
+            AclView::List => list,
+            AclView::New => list + "/create",
+            AclView::One(name) => format!("{list}/{}", url::segment(name)),
         }
     }
 }

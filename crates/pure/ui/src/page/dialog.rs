@@ -26,26 +26,27 @@ pub enum Dialog {
 
 impl Dialog {
     pub(super) fn read(pairs: &[(String, String)]) -> Option<Self> {
-        let value =
-            |wanted: &str| pairs.iter().find(|(name, _)| name == wanted).map(|pair| &*pair.1);
+        let value = |key: &str| pairs.iter().find(|(name, _)| name == key).map(|pair| &*pair.1);
         let name: Str = value("name").unwrap_or_default().into();
-        let thing = |wanted: &str| value(wanted).filter(|name| !name.is_empty()).map(Str::from);
+        let non_empty_value = |key: &str| value(key).filter(|name| !name.is_empty()).map(Str::from);
         match value("add") {
             Some("establish") => Some(Self::Establish { name }),
             Some(_) => Some(Self::Generate { name }),
-            None => thing("delete").map(Self::Delete).or_else(|| thing("clone").map(Self::Clone)),
+            None => non_empty_value("delete")
+                .map(Self::Delete)
+                .or_else(|| non_empty_value("clone").map(Self::Clone)),
         }
     }
 
     /// Returns the query string that opens the dialog.
     pub(crate) fn query(&self) -> String {
-        let named = |add: &str, name: &str| match name {
+        let add_query = |add: &str, name: &str| match name {
             "" => format!("?add={add}"),
             name => format!("?add={add}&name={}", url::segment(name)),
         };
         match self {
-            Self::Generate { name } => named("generate", name),
-            Self::Establish { name } => named("establish", name),
+            Self::Generate { name } => add_query("generate", name),
+            Self::Establish { name } => add_query("establish", name),
             Self::Delete(name) => format!("?delete={}", url::segment(name)),
             Self::Clone(name) => format!("?clone={}", url::segment(name)),
         }

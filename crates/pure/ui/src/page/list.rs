@@ -6,11 +6,11 @@ use serde::{Deserialize, Serialize};
 use crate::url;
 
 /// Maximum number of rows shown unless `all` is set.
-const MOST: usize = 200;
+const DEFAULT_ROW_LIMIT: usize = 200;
 
 /// The search, filters and sort order of a list. Empty filters match every row.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
-pub struct List {
+pub struct ListOptions {
     /// `filter`: a substring to search for, ignoring case.
     pub text: Str,
     /// `status`: the status label, in lower case.
@@ -33,9 +33,9 @@ pub enum Sort {
 }
 
 /// The `peer` filter value that selects the local cluster. It is not a valid peer name.
-pub(crate) const HERE: &str = ".";
+pub(crate) const LOCAL_CLUSTER: &str = ".";
 
-impl List {
+impl ListOptions {
     pub(super) fn read(pairs: &[(String, String)]) -> Self {
         let mut list = Self::default();
         for (name, value) in pairs {
@@ -72,18 +72,18 @@ impl List {
 
     /// Returns `true` if a row passes the peer filter and one of `texts` matches the search. `peer`
     /// is empty for local rows.
-    pub(crate) fn fits<'t>(&self, peer: &str, texts: impl IntoIterator<Item = &'t str>) -> bool {
-        let wanted = self.text.to_lowercase();
-        let found = |text: &str| text.to_lowercase().contains(&wanted);
-        self.is_about(peer) && (wanted.is_empty() || texts.into_iter().any(found))
+    pub(crate) fn matches<'t>(&self, peer: &str, texts: impl IntoIterator<Item = &'t str>) -> bool {
+        let needle = self.text.to_lowercase();
+        let contains_needle = |text: &str| text.to_lowercase().contains(&needle);
+        self.includes_peer(peer) && (needle.is_empty() || texts.into_iter().any(contains_needle))
     }
 
     /// Returns `true` if rows of `peer` pass the peer filter. `peer` is empty for local rows.
-    pub(crate) fn is_about(&self, peer: &str) -> bool {
+    pub(crate) fn includes_peer(&self, peer: &str) -> bool {
         match &*self.peer {
             "" => true,
-            HERE => peer.is_empty(),
-            wanted => wanted.eq_ignore_ascii_case(peer),
+            LOCAL_CLUSTER => peer.is_empty(),
+            selected => selected.eq_ignore_ascii_case(peer),
         }
     }
 
@@ -93,8 +93,8 @@ impl List {
     }
 
     /// Returns the number of rows to show out of `rows`.
-    pub(crate) fn shown(&self, rows: usize) -> usize {
-        if self.all { rows } else { rows.min(MOST) }
+    pub(crate) fn visible_rows(&self, rows: usize) -> usize {
+        if self.all { rows } else { rows.min(DEFAULT_ROW_LIMIT) }
     }
 }
 
@@ -102,8 +102,8 @@ impl List {
 mod tests {
     use super::*;
 
-    fn read(query: &str) -> List {
-        List::read(&url::pairs(query).collect::<Vec<_>>())
+    fn read(query: &str) -> ListOptions {
+        ListOptions::read(&url::pairs(query).collect::<Vec<_>>())
     }
 
     #[test]
@@ -111,14 +111,14 @@ mod tests {
         let query = "?filter=a%20b&status=critical&peer=east&sort=name&all=1";
         assert_eq!(read(&query[1..]).query(), query);
         assert_eq!(read("sort=Name%3Aasc&filter=").query(), "?sort=name");
-        assert_eq!(List::default().query(), "");
+        assert_eq!(ListOptions::default().query(), "");
     }
 
     #[test]
     fn row_must_match_all_filters() {
         let list = read("filter=WE&peer=east");
-        assert!(list.fits("east", ["db", "web"]));
-        assert!(!list.fits("", ["web"]) && !list.fits("east", ["db"]));
-        assert!(read("peer=.").fits("", ["x"]) && !read("peer=.").fits("east", ["x"]));
+        assert!(list.matches("east", ["db", "web"]));
+        assert!(!list.matches("", ["web"]) && !list.matches("east", ["db"]));
+        assert!(read("peer=.").matches("", ["x"]) && !read("peer=.").matches("east", ["x"]));
     }
 }

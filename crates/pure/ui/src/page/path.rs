@@ -1,6 +1,6 @@
 //! Formats a page as a path relative to the UI's base path.
 
-use super::{Draft, Page, Topic};
+use super::{IntentionDraft, Page, Topic};
 use crate::url;
 
 impl Page {
@@ -21,8 +21,8 @@ impl Page {
             Topic::Node { name } => named("nodes", name),
             Topic::Intentions(draft) => {
                 let query = self.list.query();
-                let mark = if query.is_empty() { "?" } else { "&" };
-                return self.below(&format!("intentions{query}{}", draft.query(mark)));
+                let separator = if query.is_empty() { "?" } else { "&" };
+                return self.with_prefix(&format!("intentions{query}{}", draft.query(separator)));
             }
             Topic::Keys { folder: name } => folder(name, ""),
             Topic::Key { key } => folder(key, "/edit"),
@@ -30,18 +30,18 @@ impl Page {
             Topic::Acl(acl) => acl.path(),
             Topic::Login => "login".to_owned(),
         };
-        self.below(&(path + &self.list.query()))
+        self.with_prefix(&(path + &self.list.query()))
     }
 
-    fn below(&self, path: &str) -> String {
-        self.place.prefix(&self.place.peer) + path
+    fn with_prefix(&self, path: &str) -> String {
+        self.location.prefix(&self.location.peer) + path
     }
 }
 
-impl Draft {
-    /// Returns `mark` followed by the query that prefills the form, or an empty string for an empty
+impl IntentionDraft {
+    /// Returns `separator` followed by the query that prefills the form, or an empty string for an empty
     /// draft.
-    pub(crate) fn query(&self, mark: &str) -> String {
+    pub(crate) fn query(&self, separator: &str) -> String {
         let fields = [
             ("source-peer", &self.peer),
             ("source", &self.source),
@@ -50,7 +50,7 @@ impl Draft {
         let filled = fields.iter().filter(|(_, value)| !value.is_empty());
         let pairs: Vec<String> =
             filled.map(|(name, value)| format!("{name}={}", url::segment(value))).collect();
-        if pairs.is_empty() { String::new() } else { format!("{mark}{}", pairs.join("&")) }
+        if pairs.is_empty() { String::new() } else { format!("{separator}{}", pairs.join("&")) }
     }
 }
 

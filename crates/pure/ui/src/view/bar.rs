@@ -7,13 +7,13 @@ use askama::{
 };
 
 use crate::{
-    look::{Look, Tone},
-    page::{HERE, List, Sort},
+    context::{RenderContext, Tone},
+    page::{LOCAL_CLUSTER, ListOptions, Sort},
 };
 
 #[derive(Clone, Debug, Template)]
 #[template(path = "bar.html")]
-pub(super) struct Bar {
+pub(super) struct FilterBar {
     label: &'static str,
     text: String,
     /// The list's URL without the search text.
@@ -25,7 +25,7 @@ pub(super) struct Bar {
     sort: Sort,
 }
 
-impl HtmlSafe for Bar {}
+impl HtmlSafe for FilterBar {}
 
 #[derive(Clone, Debug)]
 struct Facet {
@@ -43,20 +43,20 @@ struct Cluster {
     is_current: bool,
 }
 
-impl Bar {
+impl FilterBar {
     /// Builds the bar. `statuses` holds the status label and tone of every row that matches the
     /// search.
     pub(super) fn new(
-        look: &Look<'_>,
+        context: &RenderContext<'_>,
         path: &str,
         label: &'static str,
         statuses: &[(&'static str, Tone)],
     ) -> Self {
-        let list = &look.facts.page.list;
-        let to = |change: &dyn Fn(&mut List)| {
+        let list = &context.data.page.list;
+        let to = |change: &dyn Fn(&mut ListOptions)| {
             let mut other = list.clone();
             change(&mut other);
-            look.to_list(path, &other)
+            context.to_list(path, &other)
         };
         let all = Facet {
             word: "All",
@@ -92,17 +92,17 @@ impl Bar {
     }
 
     /// Adds a selector that filters rows by cluster.
-    pub(super) fn with_clusters(mut self, look: &Look<'_>, path: &str) -> Self {
-        let list = &look.facts.page.list;
+    pub(super) fn with_clusters(mut self, context: &RenderContext<'_>, path: &str) -> Self {
+        let list = &context.data.page.list;
         let cluster = |word: String, peer: &str| {
-            let to = look.to_list(path, &List { peer: peer.into(), ..list.clone() });
+            let to = context.to_list(path, &ListOptions { peer: peer.into(), ..list.clone() });
             Cluster { word, to, is_current: *list.peer == *peer }
         };
         self.clusters = vec![cluster("All clusters".to_owned(), "")];
-        if !look.facts.peers.is_empty() {
-            self.clusters.push(cluster(format!("{} (local)", look.here()), HERE));
+        if !context.data.peers.is_empty() {
+            self.clusters.push(cluster(format!("{} (local)", context.local_name()), LOCAL_CLUSTER));
         }
-        let peers = look.facts.peers.iter();
+        let peers = context.data.peers.iter();
         self.clusters.extend(peers.map(|peer| cluster(peer.name.to_string(), &peer.name)));
         self
     }

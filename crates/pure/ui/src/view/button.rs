@@ -14,7 +14,7 @@ pub(super) struct Button {
     opens_dialog: bool,
     /// `true` for the page's primary action.
     is_main: bool,
-    lacking: Option<String>,
+    missing_permission: Option<String>,
     /// HTML `id` of the missing-permission hint.
     id: String,
 }
@@ -23,19 +23,23 @@ impl HtmlSafe for Button {}
 
 impl Button {
     /// Creates a link to a page.
-    pub(super) fn link(text: &'static str, to: String, lacking: Option<String>) -> Self {
+    pub(super) fn link(text: &'static str, to: String, missing_permission: Option<String>) -> Self {
         let id = element_id("needs", &[text]);
-        Self { text, to, opens_dialog: false, is_main: false, lacking, id }
+        Self { text, to, opens_dialog: false, is_main: false, missing_permission, id }
     }
 
     /// Creates a link that opens a dialog.
-    pub(super) fn dialog(text: &'static str, to: String, lacking: Option<String>) -> Self {
-        Self { opens_dialog: true, ..Self::link(text, to, lacking) }
+    pub(super) fn dialog(
+        text: &'static str,
+        to: String,
+        missing_permission: Option<String>,
+    ) -> Self {
+        Self { opens_dialog: true, ..Self::link(text, to, missing_permission) }
     }
 
     /// Creates a submit button.
-    pub(super) fn send(text: &'static str, lacking: Option<String>) -> Self {
-        Self { is_main: true, ..Self::link(text, String::new(), lacking) }
+    pub(super) fn submit(text: &'static str, missing_permission: Option<String>) -> Self {
+        Self { is_main: true, ..Self::link(text, String::new(), missing_permission) }
     }
 
     pub(super) fn main(self, is_main: bool) -> Self {

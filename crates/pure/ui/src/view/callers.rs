@@ -3,15 +3,15 @@
 use askama::{Template, filters::HtmlSafe};
 
 use super::{
-    cluster::Cluster,
+    cluster::ClusterLabel,
     rule::{caller, effect},
 };
 use crate::{
-    facts::{CallerRow, Callers, Decision, Effect, Rule},
-    look::{Look, Mark, Tone},
+    context::{Badge, RenderContext, Tone},
+    data::{CallerRow, Callers, Decision, Effect, Rule},
 };
 
-const UNKNOWN: Mark = Mark::small(Tone::None, "unknown", "Unknown");
+const UNKNOWN: Badge = Badge::small(Tone::None, "unknown", "Unknown");
 
 /// The table of decisions.
 #[derive(Clone, Debug, Template)]
@@ -29,16 +29,16 @@ struct Row {
     id: String,
     caller: String,
     /// `None` stands for all peers.
-    cluster: Option<Cluster>,
-    mark: Mark,
+    cluster: Option<ClusterLabel>,
+    mark: Badge,
     reason: String,
     description: String,
 }
 
 impl CallerTable {
-    pub(super) fn new(look: &Look<'_>, callers: &Callers) -> Self {
-        let mut rows: Vec<Row> = callers.rows.iter().map(|one| row(look, one)).collect();
-        let policy = look.shell.intention_policy;
+    pub(super) fn new(context: &RenderContext<'_>, callers: &Callers) -> Self {
+        let mut rows: Vec<Row> = callers.rows.iter().map(|one| row(context, one)).collect();
+        let policy = context.shell.intention_policy;
         let default = |id: &str, caller: &str, cluster, allows: bool, reason: &str| Row {
             id: id.to_owned(),
             caller: caller.to_owned(),
@@ -53,9 +53,15 @@ impl CallerTable {
         };
         let other = "Any other source";
         let local = if callers.has_wildcard { "Other namespaces" } else { other };
-        let here = Some(Cluster::of(look, ""));
-        rows.push(default("default-local", local, here, policy.allows_local, "Default policy"));
-        if callers.is_exported || !look.facts.peers.is_empty() {
+        let local_cluster = Some(ClusterLabel::new(context, ""));
+        rows.push(default(
+            "default-local",
+            local,
+            local_cluster,
+            policy.allows_local,
+            "Default policy",
+        ));
+        if callers.is_exported || !context.data.peers.is_empty() {
             let reason = match (callers.is_decided && !callers.is_exported, policy.allows_peers) {
                 (true, _) => "Not exported to any peer",
                 (false, true) => "Default policy, for the peers that it is exported to",
@@ -68,10 +74,10 @@ impl CallerTable {
     }
 }
 
-fn row(look: &Look<'_>, CallerRow { rule, decision }: &CallerRow) -> Row {
+fn row(context: &RenderContext<'_>, CallerRow { rule, decision }: &CallerRow) -> Row {
     let (mark, reason) = match decision {
         None => (UNKNOWN, summary(rule)),
-        Some(Decision::Applies) if rule.effect == Effect::ByRequest => {
+        Some(Decision::Applies) if rule.effect == Effect::L7 => {
             let reason = "L7 permissions; the built-in proxy denies these connections";
             (effect(rule.effect), reason.to_owned())
         }
@@ -84,12 +90,12 @@ fn row(look: &Look<'_>, CallerRow { rule, decision }: &CallerRow) -> Row {
             (effect(Effect::Deny), reason)
         }
     };
-    let is_here = rule.source_namespace == look.facts.page.place.tenancy.namespace
+    let is_same_tenancy = rule.source_namespace == context.data.page.location.tenancy.namespace
         && rule.source_partition.is_empty();
     Row {
         id: rule.element_id(),
-        caller: if is_here { caller(&rule.source) } else { caller(&rule.source_name()) },
-        cluster: Some(Cluster::of(look, &rule.peer)),
+        caller: if is_same_tenancy { caller(&rule.source) } else { caller(&rule.source_name()) },
+        cluster: Some(ClusterLabel::new(context, &rule.peer)),
         mark,
         reason,
         description: rule.description.to_string(),
@@ -101,7 +107,7 @@ fn summary(rule: &Rule) -> String {
     let action = match rule.effect {
         Effect::Allow => "allow",
         Effect::Deny => "deny",
-        Effect::ByRequest => "L7",
+        Effect::L7 => "L7",
     };
-    format!("{} → {} ({action})", rule.source_name(), rule.called())
+    format!("{} → {} ({action})", rule.source_name(), rule.destination_name())
 }

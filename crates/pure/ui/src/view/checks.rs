@@ -3,7 +3,7 @@
 use askama::{Template, filters::HtmlSafe};
 use model::HealthCheck;
 
-use crate::{facts::Health, look::Mark, url::element_id};
+use crate::{context::Badge, data::Health, url::element_id};
 
 /// The checks of a node, or of all instances of a service.
 #[derive(Clone, Debug, Template)]
@@ -19,7 +19,7 @@ struct Row<'a> {
     id: String,
     check: &'a HealthCheck,
     name: &'a str,
-    mark: Mark,
+    mark: Badge,
     /// The instance or node that the check applies to.
     of: String,
 }
@@ -30,7 +30,7 @@ impl<'a> Checks<'a> {
         let row = |check: &'a HealthCheck| Row {
             id: element_id("c", &[&check.node, &check.namespace, &check.check_id]),
             name: if check.name.is_empty() { &check.check_id } else { &check.name },
-            mark: Mark::health((!is_stale).then(|| Health::of(&check.status))),
+            mark: Badge::health((!is_stale).then(|| Health::from_status(&check.status))),
             of: match &*check.service_id {
                 "" => check.node.to_string(),
                 service => format!("{service} on {}", check.node),

@@ -4,8 +4,8 @@ use askama::{Template, filters::HtmlSafe};
 
 use super::note::Note;
 use crate::{
-    facts::Health,
-    look::{Look, Mark},
+    context::{Badge, RenderContext},
+    data::Health,
     page::Tab,
 };
 
@@ -15,21 +15,23 @@ use crate::{
     source = r#"{% if to.is_empty() %}<span class="soft">{{ name }}</span>{% else %}<a href="{{ to }}">{{ name }}</a>{% endif %}"#,
     ext = "html"
 )]
-pub(super) struct Cluster {
+pub(super) struct ClusterLabel {
     name: String,
     to: String,
 }
 
-impl HtmlSafe for Cluster {}
+impl HtmlSafe for ClusterLabel {}
 
-impl Cluster {
-    pub(super) fn of(look: &Look<'_>, peer: &str) -> Self {
-        match look.facts.peer(peer) {
+impl ClusterLabel {
+    pub(super) fn new(context: &RenderContext<'_>, peer: &str) -> Self {
+        match context.data.peer(peer) {
             Some(peer) => {
-                let to = look.to_peer(&peer.name, Tab::Overview);
+                let to = context.to_peer(&peer.name, Tab::Overview);
                 Self { name: peer.name.to_string(), to }
             }
-            None if peer.is_empty() => Self { name: look.here().to_string(), to: String::new() },
+            None if peer.is_empty() => {
+                Self { name: context.local_name().to_string(), to: String::new() }
+            }
             None => Self { name: peer.to_owned(), to: String::new() },
         }
     }
@@ -37,9 +39,14 @@ impl Cluster {
 
 /// Returns the health badge and note of a row. Rows imported from a disconnected peer are shown as
 /// unknown.
-pub(super) fn health(look: &Look<'_>, peer: &str, status: Health, note: Note) -> (Mark, Note) {
-    match look.facts.peer(peer).filter(|peer| peer.is_stale()) {
-        Some(_) => (Mark::health(None), Note::new("Last known state")),
-        None => (Mark::health(Some(status)), note),
+pub(super) fn health(
+    context: &RenderContext<'_>,
+    peer: &str,
+    status: Health,
+    note: Note,
+) -> (Badge, Note) {
+    match context.data.peer(peer).filter(|peer| peer.is_stale()) {
+        Some(_) => (Badge::health(None), Note::new("Last known state")),
+        None => (Badge::health(Some(status)), note),
     }
 }

@@ -2,18 +2,18 @@
 
 use askama::{Template, filters::HtmlSafe};
 
-use super::answer::Answer;
+use super::form_error::FormError;
 use crate::command::Commands;
 
 /// A dialog that names the object and the consequences of deleting it. Cancel has the initial
 /// focus.
 #[derive(Clone, Debug, Template)]
 #[template(path = "dialog_delete.html")]
-pub(super) struct Delete {
+pub(super) struct DeleteDialog {
     pub(super) name: String,
     pub(super) warning: &'static str,
     /// Side effects of the deletion.
-    pub(super) losses: Vec<String>,
+    pub(super) consequences: Vec<String>,
     /// API path of the `DELETE` request.
     pub(super) call: String,
     /// URL of the page behind the dialog.
@@ -21,8 +21,8 @@ pub(super) struct Delete {
     /// URL to open after the deletion.
     pub(super) then: String,
     /// Notification shown on success.
-    pub(super) said: String,
+    pub(super) message: String,
     pub(super) commands: Commands,
 }
 
-impl HtmlSafe for Delete {}
+impl HtmlSafe for DeleteDialog {}

@@ -7,18 +7,18 @@ use askama::Template;
 use model::{config_entry::Consumer, tenancy::DEFAULT};
 use serde_json::{Value, json};
 
-use super::{ICONS, answer::Answer, button::Button};
+use super::{ICONS, button::Button, form_error::FormError};
 use crate::{
     command::Commands,
-    facts::{Act, Choice, Exports},
-    look::Look,
+    context::RenderContext,
+    data::{ExportChoice, Exports, UiAction},
     page::Tab,
 };
 
 #[derive(Template)]
 #[template(path = "exports.html")]
 pub(super) struct View<'a> {
-    look: &'a Look<'a>,
+    context: &'a RenderContext<'a>,
     icons: &'static str,
     exports: &'a Exports,
     to_peer: String,
@@ -36,18 +36,18 @@ pub(super) struct View<'a> {
 
 struct Row<'a> {
     id: String,
-    choice: &'a Choice,
+    choice: &'a ExportChoice,
     name: String,
     note: String,
     /// JSON of the service with this peer as a consumer.
     chosen: String,
     /// JSON of the service without this peer; empty if it has no other consumers.
-    left: String,
+    unchosen: String,
 }
 
 impl<'a> View<'a> {
-    pub(super) fn new(look: &'a Look<'a>, exports: &'a Exports) -> Self {
-        let partition = &look.facts.page.place.tenancy.partition;
+    pub(super) fn new(context: &'a RenderContext<'a>, exports: &'a Exports) -> Self {
+        let partition = &context.data.page.location.tenancy.partition;
         let mut entry = json!({"Kind": "exported-services", "Name": &**partition});
         if !exports.meta.is_empty() {
             entry["Meta"] = json!(exports.meta);
@@ -55,33 +55,36 @@ impl<'a> View<'a> {
         let rows: Vec<Row<'a>> =
             exports.choices.iter().map(|choice| row(choice, &exports.peer)).collect();
         let pieces = rows.iter().filter_map(|row| {
-            let piece = if row.choice.is_chosen { &row.chosen } else { &row.left };
+            let piece = if row.choice.is_chosen { &row.chosen } else { &row.unchosen };
             serde_json::from_str::<Value>(piece).ok()
         });
-        let mut whole = entry.clone();
-        whole["Services"] = pieces.collect();
-        let call = look.call_partition(&format!("/v1/config?cas={}", exports.index));
-        let flag = look.partition_flag();
+        let mut full_entry = entry.clone();
+        full_entry["Services"] = pieces.collect();
+        let call = context.call_partition(&format!("/v1/config?cas={}", exports.index));
+        let flag = context.partition_flag();
         Self {
-            look,
+            context,
             icons: ICONS,
             exports,
-            to_peer: look.to_peer(&exports.peer, Tab::Overview),
-            to_exported: look.to_peer(&exports.peer, Tab::Exported),
+            to_peer: context.to_peer(&exports.peer, Tab::Overview),
+            to_exported: context.to_peer(&exports.peer, Tab::Exported),
             entry: entry.to_string(),
-            file: serde_json::to_string_pretty(&whole).unwrap_or_default(),
+            file: serde_json::to_string_pretty(&full_entry).unwrap_or_default(),
             rows,
-            may_export: look.lacking(Act::Export).is_none(),
-            send: Button::send("Export services", look.lacking(Act::Export)),
+            may_export: context.missing_permission(UiAction::ExportServices).is_none(),
+            send: Button::submit(
+                "Export services",
+                context.missing_permission(UiAction::ExportServices),
+            ),
             commands: Commands::new(format!("consul config write{flag} exported-services.json"))
-                .and_curl(look, "--request PUT --data @exported-services.json ", &call)
+                .and_curl(context, "--request PUT --data @exported-services.json ", &call)
                 .with_note("Save the preview as exported-services.json, then run:"),
             call,
         }
     }
 }
 
-fn row<'a>(choice: &'a Choice, peer: &str) -> Row<'a> {
+fn row<'a>(choice: &'a ExportChoice, peer: &str) -> Row<'a> {
     let piece = |consumers: Vec<Consumer>| {
         let mut piece = json!({"Name": &*choice.name, "Consumers": consumers});
         if &*choice.namespace != DEFAULT {
@@ -89,7 +92,7 @@ fn row<'a>(choice: &'a Choice, peer: &str) -> Row<'a> {
         }
         piece.to_string()
     };
-    let this = Consumer { peer: peer.into(), partition: "".into() };
+    let consumer = Consumer { peer: peer.into(), partition: "".into() };
     let others = &choice.others;
     Row {
         id: choice.element_id(),
@@ -104,8 +107,8 @@ fn row<'a>(choice: &'a Choice, peer: &str) -> Row<'a> {
             (_, true, 1) => "exported to 1 other consumer".to_owned(),
             (_, true, count) => format!("exported to {count} other consumers"),
         },
-        chosen: piece(others.iter().cloned().chain([this]).collect()),
-        left: if others.is_empty() { String::new() } else { piece(others.clone()) },
+        chosen: piece(others.iter().cloned().chain([consumer]).collect()),
+        unchosen: if others.is_empty() { String::new() } else { piece(others.clone()) },
         choice,
     }
 }

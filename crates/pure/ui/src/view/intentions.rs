@@ -6,30 +6,30 @@ use syntax::shell::{arguments, quoted};
 
 use super::{
     ICONS,
-    answer::Answer,
-    bar::Bar,
+    bar::FilterBar,
     button::Button,
-    cluster::Cluster,
-    delete::Delete,
-    foot::Foot,
+    cluster::ClusterLabel,
+    delete::DeleteDialog,
+    footer::ListFooter,
+    form_error::FormError,
     menu::Menu,
     rule::{caller, effect},
 };
 use crate::{
     command::Commands,
-    facts::{Act, Effect, Intentions, Rule},
-    look::{Look, Mark},
-    page::{Dialog, Draft, List},
+    context::{Badge, RenderContext},
+    data::{Effect, Intentions, Rule, UiAction},
+    page::{Dialog, IntentionDraft, ListOptions},
     url,
 };
 
 #[derive(Template)]
 #[template(path = "intentions.html")]
 pub(super) struct View<'a> {
-    look: &'a Look<'a>,
+    context: &'a RenderContext<'a>,
     icons: &'static str,
-    facts: &'a Intentions,
-    draft: &'a Draft,
+    data: &'a Intentions,
+    draft: &'a IntentionDraft,
     /// The choices for the source peer. The draft's peer is included even if the token cannot list
     /// it; otherwise the form would write an intention for the local service of that name.
     peers: Vec<&'a str>,
@@ -37,10 +37,10 @@ pub(super) struct View<'a> {
     denies: bool,
     description: &'a str,
     may_write: bool,
-    bar: Bar,
+    bar: FilterBar,
     is_filtered: bool,
     rows: Vec<Row<'a>>,
-    foot: Foot,
+    foot: ListFooter,
     save: Button,
     commands: Commands,
     dialog: String,
@@ -50,38 +50,43 @@ struct Row<'a> {
     id: String,
     rule: &'a Rule,
     caller: String,
-    cluster: Cluster,
-    mark: Mark,
+    cluster: ClusterLabel,
+    mark: Badge,
     menu: Menu,
 }
 
 impl<'a> View<'a> {
-    pub(super) fn new(look: &'a Look<'a>, facts: &'a Intentions, draft: &'a Draft) -> Self {
-        let list = &look.facts.page.list;
-        let fits = |rule: &&Rule| {
-            list.fits(&rule.peer, [&*rule.source, &*rule.destination, &*rule.description])
+    pub(super) fn new(
+        context: &'a RenderContext<'a>,
+        data: &'a Intentions,
+        draft: &'a IntentionDraft,
+    ) -> Self {
+        let list = &context.data.page.list;
+        let matches_search = |rule: &&Rule| {
+            list.matches(&rule.peer, [&*rule.source, &*rule.destination, &*rule.description])
         };
         let mut rows: Vec<Row<'a>> =
-            facts.rules.iter().filter(fits).map(|rule| row(look, rule)).collect();
+            data.rules.iter().filter(matches_search).map(|rule| row(context, rule)).collect();
         let statuses: Vec<_> = rows.iter().map(|row| (row.mark.word, row.mark.tone)).collect();
         rows.retain(|row| list.has_status(row.mark.word));
-        let deleted = match look.dialog() {
+        let deleted = match context.dialog() {
             Some(Dialog::Delete(id)) => {
-                let is_meant = |rule: &&Rule| rule.element_id() == **id && rule.lacking.is_none();
-                facts.rules.iter().find(is_meant)
+                let is_target =
+                    |rule: &&Rule| rule.element_id() == **id && rule.missing_permission.is_none();
+                data.rules.iter().find(is_target)
             }
             _ => None,
         };
-        let namespace = &look.facts.page.place.tenancy.namespace;
-        let edited = facts.rules.iter().find(|rule| {
-            rule.is_in_form_of(namespace)
+        let namespace = &context.data.page.location.tenancy.namespace;
+        let edited = data.rules.iter().find(|rule| {
+            rule.is_editable_in(namespace)
                 && (&rule.peer, &rule.source) == (&draft.peer, &draft.source)
                 && is_same_service(&rule.destination, &draft.destination)
         });
         // The form cannot show L7 permissions; Deny is the choice that grants nothing more.
         let denies = edited.is_some_and(|rule| rule.effect != Effect::Allow);
         let description = edited.map_or("", |rule| &*rule.description);
-        let known = look.facts.peers.iter().map(|peer| &*peer.name);
+        let known = context.data.peers.iter().map(|peer| &*peer.name);
         let mut peers: Vec<&str> =
             known.filter(|peer| !peer.eq_ignore_ascii_case(&draft.peer)).collect();
         peers.extend(Some(&*draft.peer).filter(|peer| !peer.is_empty()));
@@ -90,19 +95,22 @@ impl<'a> View<'a> {
             peers,
             denies,
             description,
-            may_write: look.lacking(Act::Authorise).is_none(),
-            look,
+            may_write: context.missing_permission(UiAction::WriteIntentions).is_none(),
+            context,
             icons: ICONS,
-            facts,
+            data,
             draft,
-            bar: Bar::new(look, "intentions", "Search source or destination", &statuses)
-                .with_clusters(look, "intentions"),
-            is_filtered: *list != List::default(),
-            foot: Foot::cut(look, "intentions", &mut rows),
+            bar: FilterBar::new(context, "intentions", "Search source or destination", &statuses)
+                .with_clusters(context, "intentions"),
+            is_filtered: *list != ListOptions::default(),
+            foot: ListFooter::truncate(context, "intentions", &mut rows),
             rows,
-            save: Button::send("Save intention", look.lacking(Act::Authorise)),
-            commands: commands(look, draft, if denies { "deny" } else { "allow" }),
-            dialog: deleted.map(|rule| delete(look, rule).to_string()).unwrap_or_default(),
+            save: Button::submit(
+                "Save intention",
+                context.missing_permission(UiAction::WriteIntentions),
+            ),
+            commands: commands(context, draft, if denies { "deny" } else { "allow" }),
+            dialog: deleted.map(|rule| delete(context, rule).to_string()).unwrap_or_default(),
         }
     }
 
@@ -111,36 +119,37 @@ impl<'a> View<'a> {
     }
 }
 
-fn row<'a>(look: &Look<'_>, rule: &'a Rule) -> Row<'a> {
+fn row<'a>(context: &RenderContext<'_>, rule: &'a Rule) -> Row<'a> {
     let id = rule.element_id();
-    let menu = Menu::new(format!("{id}.name")).needing(rule.lacking.as_deref().map(str::to_owned));
+    let menu = Menu::new(format!("{id}.name"))
+        .with_missing_permission(rule.missing_permission.as_deref().map(str::to_owned));
     // The form would drop L7 permissions, and writes only to the page's namespace.
-    let is_here = rule.is_in_form_of(&look.facts.page.place.tenancy.namespace);
+    let is_editable = rule.is_editable_in(&context.data.page.location.tenancy.namespace);
     let menu = match rule.effect {
-        Effect::Allow | Effect::Deny if is_here => {
+        Effect::Allow | Effect::Deny if is_editable => {
             let Rule { peer, source, destination, .. } = rule.clone();
-            let draft = Draft { peer, source, destination };
-            menu.change("Edit", look.to("intentions") + &draft.query("?"))
+            let draft = IntentionDraft { peer, source, destination };
+            menu.edit_link("Edit", context.to("intentions") + &draft.query("?"))
         }
         _ => menu,
     };
-    let menu = menu.delete(look.to("intentions") + &Dialog::Delete(id.as_str().into()).query());
+    let menu = menu.delete(context.to("intentions") + &Dialog::Delete(id.as_str().into()).query());
     Row {
         rule,
-        caller: if is_here { caller(&rule.source) } else { caller(&rule.source_name()) },
-        cluster: Cluster::of(look, &rule.peer),
+        caller: if is_editable { caller(&rule.source) } else { caller(&rule.source_name()) },
+        cluster: ClusterLabel::new(context, &rule.peer),
         mark: effect(rule.effect),
         menu,
         id,
     }
 }
 
-fn delete(look: &Look<'_>, rule: &Rule) -> Delete {
-    let (source, destination) = (rule.caller(), rule.called());
-    let ends =
+fn delete(context: &RenderContext<'_>, rule: &Rule) -> DeleteDialog {
+    let (source, destination) = (rule.caller(), rule.destination_name());
+    let query =
         format!("source={}&destination={}", url::segment(&source), url::segment(&destination));
-    let call = look.call_partition(&format!("/v1/connect/intentions/exact?{ends}"));
-    Delete {
+    let call = context.call_partition(&format!("/v1/connect/intentions/exact?{query}"));
+    DeleteDialog {
         name: format!(
             "the intention from {} to {}",
             caller(&rule.source),
@@ -152,50 +161,51 @@ fn delete(look: &Look<'_>, rule: &Rule) -> Delete {
                 "Unless another intention or default_intention_policy allows them, connections from the peer will be denied."
             }
         },
-        losses: Vec::new(),
-        back: look.to("intentions"),
-        then: look.to("intentions"),
-        said: "Deleted the intention".to_owned(),
+        consequences: Vec::new(),
+        back: context.to("intentions"),
+        then: context.to("intentions"),
+        message: "Deleted the intention".to_owned(),
         commands: Commands::new(format!(
             "consul intention delete{} {}",
-            look.partition_flag(),
+            context.partition_flag(),
             arguments(&[&source, &destination])
         ))
-        .and_delete(look, &call),
+        .and_delete(context, &call),
         call,
     }
 }
 
 /// Builds the form's equivalents: a config entry and a `curl` command.
-fn commands(look: &Look<'_>, draft: &Draft, action: &str) -> Commands {
-    let or = |name: &str, example: &str| {
+fn commands(context: &RenderContext<'_>, draft: &IntentionDraft, action: &str) -> Commands {
+    let or_example = |name: &str, example: &str| {
         if name.is_empty() { example.to_owned() } else { name.to_owned() }
     };
-    let (source, destination) = (or(&draft.source, "frontend"), or(&draft.destination, "backend"));
-    let peer = or(&draft.peer, "");
+    let (source, destination) =
+        (or_example(&draft.source, "frontend"), or_example(&draft.destination, "backend"));
+    let peer = or_example(&draft.peer, "");
     let mut body = serde_json::json!({
         "SourceName": &source, "DestinationName": &destination, "Action": action,
     });
     if !peer.is_empty() {
         body["SourcePeer"] = peer.as_str().into();
     }
-    let ends =
+    let query =
         format!("source={}&destination={}", url::segment(&source), url::segment(&destination));
-    let call = look.call(&format!("/v1/connect/intentions/exact?{ends}"));
+    let call = context.call(&format!("/v1/connect/intentions/exact?{query}"));
     Commands::new("Kind = \"service-intentions\"\nName = ")
-        .follow_in_file("DestinationName", &destination)
+        .append_bound_in_file("DestinationName", &destination)
         .then("\nSources = [\n  {\n    Name   = ")
-        .follow_in_file("SourceName", &source)
+        .append_bound_in_file("SourceName", &source)
         .then("\n    Peer   = ")
-        .follow_in_file("SourcePeer", &peer)
+        .append_bound_in_file("SourcePeer", &peer)
         .then("\n    Action = ")
-        .follow_in_file("Action", action)
+        .append_bound_in_file("Action", action)
         .then("\n  }\n]")
-        .and(format!("consul config write{} intentions.hcl", look.flags()))
-        .and(look.curl("--request PUT --data "))
-        .follow("body", quoted(&body.to_string()))
+        .and(format!("consul config write{} intentions.hcl", context.flags()))
+        .and(context.curl("--request PUT --data "))
+        .append_bound("body", quoted(&body.to_string()))
         .then(" \\\n  ")
-        .follow("call", quoted(&look.url(&call)))
+        .append_bound("call", quoted(&context.url(&call)))
         .with_note(
             "This file replaces all intentions for the destination, so include its existing \
              sources.",

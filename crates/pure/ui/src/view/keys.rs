@@ -6,21 +6,21 @@ use syntax::shell::quoted;
 use super::{
     ICONS,
     button::Button,
-    foot::Foot,
+    footer::ListFooter,
     key::{Editor, NewKey, delete, size},
 };
 use crate::{
     command::Commands,
-    facts::{Act, KeyRow, Keys, Open},
-    look::Look,
-    page::{Dialog, List},
+    context::RenderContext,
+    data::{KeyRow, KeySelection, Keys, UiAction},
+    page::{Dialog, ListOptions},
     url,
 };
 
 #[derive(Template)]
 #[template(path = "keys.html")]
 pub(super) struct View<'a> {
-    look: &'a Look<'a>,
+    context: &'a RenderContext<'a>,
     icons: &'static str,
     /// The folder's name.
     title: &'a str,
@@ -29,7 +29,7 @@ pub(super) struct View<'a> {
     add: Button,
     search: String,
     rows: Vec<Row<'a>>,
-    foot: Foot,
+    foot: ListFooter,
     editor: String,
     commands: Commands,
     dialog: String,
@@ -46,47 +46,56 @@ struct Row<'a> {
 }
 
 impl<'a> View<'a> {
-    pub(super) fn new(look: &'a Look<'a>, keys: &'a Keys) -> Self {
-        let (folder, list) = (&*keys.folder, &look.facts.page.list);
-        let to_folder = |folder: &str| look.to(&format!("kv/{}", url::path(folder)));
+    pub(super) fn new(context: &'a RenderContext<'a>, keys: &'a Keys) -> Self {
+        let (folder, list) = (&*keys.folder, &context.data.page.list);
+        let to_folder = |folder: &str| context.to(&format!("kv/{}", url::path(folder)));
         let open = match &keys.open {
-            Open::Key(entry, _) => &*entry.key,
+            KeySelection::Key(entry, _) => &*entry.key,
             _ => "",
         };
-        let found = keys.rows.iter().filter(|row| list.fits("", [&*row.key]));
-        let mut rows: Vec<Row<'a>> = found.map(|key| row(look, folder, open, key)).collect();
+        let found = keys.rows.iter().filter(|row| list.matches("", [&*row.key]));
+        let mut rows: Vec<Row<'a>> = found.map(|key| row(context, folder, open, key)).collect();
         let mut path = parents(folder);
         let title = path.pop().map(|(name, _)| name).unwrap_or_default();
         let editor = match &keys.open {
-            Open::New => NewKey::new(look, folder).to_string(),
-            Open::Nothing => String::new(),
-            Open::Key(entry, holder) => Editor::new(look, entry, holder.as_deref()).to_string(),
+            KeySelection::New => NewKey::new(context, folder).to_string(),
+            KeySelection::Nothing => String::new(),
+            KeySelection::Key(entry, holder) => {
+                Editor::new(context, entry, holder.as_deref()).to_string()
+            }
         };
-        let dialog = match (look.dialog(), &keys.open) {
-            (Some(Dialog::Delete(_)), Open::Key(entry, _)) => delete(look, entry).to_string(),
+        let dialog = match (context.dialog(), &keys.open) {
+            (Some(Dialog::Delete(_)), KeySelection::Key(entry, _)) => {
+                delete(context, entry).to_string()
+            }
             _ => String::new(),
         };
         let commands = match editor.is_empty() {
             true => {
-                Commands::new(format!("consul kv get{} -keys {}", look.flags(), quoted(folder)))
+                Commands::new(format!("consul kv get{} -keys {}", context.flags(), quoted(folder)))
                     .and_get(
-                        look,
-                        &look.call(&format!("/v1/kv/{}?keys&separator=/", url::api_path(folder))),
+                        context,
+                        &context
+                            .call(&format!("/v1/kv/{}?keys&separator=/", url::api_path(folder))),
                     )
             }
             false => Commands::default(),
         };
-        let here = look.facts.page.path();
-        let here = here.split('?').next().unwrap_or_default();
-        let text = List { text: "".into(), ..list.clone() };
+        let page_path = context.data.page.path();
+        let page_path = page_path.split('?').next().unwrap_or_default();
+        let text = ListOptions { text: "".into(), ..list.clone() };
         Self {
-            look,
+            context,
             icons: ICONS,
             title,
             path: path.into_iter().map(|(name, folder)| (name, to_folder(folder))).collect(),
-            add: Button::link("Add key", to_folder(folder) + "create", look.lacking(Act::Write)),
-            search: format!("{}{here}{}", look.shell.base, text.query()),
-            foot: Foot::cut(look, &format!("kv/{}", url::path(folder)), &mut rows),
+            add: Button::link(
+                "Add key",
+                to_folder(folder) + "create",
+                context.missing_permission(UiAction::WriteKeys),
+            ),
+            search: format!("{}{page_path}{}", context.shell.base, text.query()),
+            foot: ListFooter::truncate(context, &format!("kv/{}", url::path(folder)), &mut rows),
             rows,
             editor,
             commands,
@@ -97,7 +106,7 @@ impl<'a> View<'a> {
 
 /// Returns the name and path of each folder from the root down to `folder`.
 fn parents(folder: &str) -> Vec<(&str, &str)> {
-    let ends = folder.match_indices('/').map(|(at, _)| at);
+    let ends = folder.match_indices('/').map(|(index, _)| index);
     let mut start = 0;
     ends.map(|end| {
         let name = folder.get(start..end).unwrap_or_default();
@@ -107,7 +116,7 @@ fn parents(folder: &str) -> Vec<(&str, &str)> {
     .collect()
 }
 
-fn row<'a>(look: &Look<'_>, folder: &str, open: &str, row: &'a KeyRow) -> Row<'a> {
+fn row<'a>(context: &RenderContext<'_>, folder: &str, open: &str, row: &'a KeyRow) -> Row<'a> {
     let (key, escaped) = (&*row.key, url::path(&row.key));
     let path = match row.size {
         None => format!("kv/{escaped}"),
@@ -117,7 +126,7 @@ fn row<'a>(look: &Look<'_>, folder: &str, open: &str, row: &'a KeyRow) -> Row<'a
     Row {
         id: url::element_id(if row.size.is_some() { "k" } else { "f" }, &[key]),
         name: if name.is_empty() { "(this folder)" } else { name },
-        to: if url::survives(key) { look.to(&path) } else { String::new() },
+        to: if url::is_normalized(key) { context.to(&path) } else { String::new() },
         is_open: key == open,
         size: row.size.map(size).unwrap_or_default(),
     }

@@ -7,9 +7,9 @@ use askama::{Template, filters::HtmlSafe};
 #[template(path = "menu.html")]
 pub(super) struct Menu {
     /// HTML `id` of the element that names the row's object.
-    about: String,
+    label_id: String,
     items: Vec<Item>,
-    lacking: Option<String>,
+    missing_permission: Option<String>,
 }
 
 impl HtmlSafe for Menu {}
@@ -20,29 +20,35 @@ struct Item {
     to: String,
     opens_dialog: bool,
     /// `true` for a delete action, which is set apart from the others.
-    is_last: bool,
+    is_destructive: bool,
     /// The required permission, if the user lacks it.
-    lacking: Option<String>,
+    missing_permission: Option<String>,
 }
 
 impl Menu {
-    pub(super) const fn new(about: String) -> Self {
-        Self { about, items: Vec::new(), lacking: None }
+    pub(super) const fn new(label_id: String) -> Self {
+        Self { label_id, items: Vec::new(), missing_permission: None }
     }
 
     /// Disables the write actions added afterwards if a permission is missing.
-    pub(super) fn needing(self, lacking: Option<String>) -> Self {
-        Self { lacking, ..self }
+    pub(super) fn with_missing_permission(self, missing_permission: Option<String>) -> Self {
+        Self { missing_permission, ..self }
     }
 
     /// Adds a link to a read-only view.
     pub(super) fn link(mut self, text: &'static str, to: String) -> Self {
-        self.items.push(Item { text, to, opens_dialog: false, is_last: false, lacking: None });
+        self.items.push(Item {
+            text,
+            to,
+            opens_dialog: false,
+            is_destructive: false,
+            missing_permission: None,
+        });
         self
     }
 
     /// Adds a link to an edit form.
-    pub(super) fn change(self, text: &'static str, to: String) -> Self {
+    pub(super) fn edit_link(self, text: &'static str, to: String) -> Self {
         self.item(text, to, false, false)
     }
 
@@ -54,9 +60,15 @@ impl Menu {
         self.item("Delete", to, true, true)
     }
 
-    fn item(mut self, text: &'static str, to: String, opens_dialog: bool, is_last: bool) -> Self {
-        let lacking = self.lacking.clone();
-        self.items.push(Item { text, to, opens_dialog, is_last, lacking });
+    fn item(
+        mut self,
+        text: &'static str,
+        to: String,
+        opens_dialog: bool,
+        is_destructive: bool,
+    ) -> Self {
+        let missing_permission = self.missing_permission.clone();
+        self.items.push(Item { text, to, opens_dialog, is_destructive, missing_permission });
         self
     }
 }

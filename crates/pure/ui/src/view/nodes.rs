@@ -4,44 +4,45 @@ use askama::Template;
 
 use super::{
     ICONS,
-    bar::Bar,
-    cluster::{Cluster, health},
-    foot::Foot,
+    bar::FilterBar,
+    cluster::{ClusterLabel, health},
+    footer::ListFooter,
     note::Note,
-    sources::Sources,
+    sources::ImportSources,
 };
 use crate::{
     command::Commands,
-    facts::NodeRow,
-    look::{Look, Mark},
+    context::{Badge, RenderContext},
+    data::NodeRow,
     page::Sort,
 };
 
 #[derive(Template)]
 #[template(path = "nodes.html")]
 pub(super) struct View<'a> {
-    look: &'a Look<'a>,
+    context: &'a RenderContext<'a>,
     icons: &'static str,
-    bar: Bar,
+    bar: FilterBar,
     rows: Vec<Row<'a>>,
-    foot: Foot,
-    sources: Sources,
+    foot: ListFooter,
+    sources: ImportSources,
     commands: Commands,
 }
 
 struct Row<'a> {
     node: &'a NodeRow,
-    cluster: Cluster,
-    mark: Mark,
+    cluster: ClusterLabel,
+    mark: Badge,
     note: Note,
 }
 
 impl<'a> View<'a> {
-    pub(super) fn new(look: &'a Look<'a>, nodes: &'a [NodeRow]) -> Self {
-        let list = &look.facts.page.list;
-        let fits = |node: &&NodeRow| list.fits(&node.peer, [&*node.name, &*node.address]);
+    pub(super) fn new(context: &'a RenderContext<'a>, nodes: &'a [NodeRow]) -> Self {
+        let list = &context.data.page.list;
+        let matches_search =
+            |node: &&NodeRow| list.matches(&node.peer, [&*node.name, &*node.address]);
         let mut rows: Vec<Row<'a>> =
-            nodes.iter().filter(fits).map(|node| row(look, node)).collect();
+            nodes.iter().filter(matches_search).map(|node| row(context, node)).collect();
         let statuses: Vec<_> = rows.iter().map(|row| (row.mark.word, row.mark.tone)).collect();
         rows.retain(|row| list.has_status(row.mark.word));
         rows.sort_by_key(|row| {
@@ -49,26 +50,26 @@ impl<'a> View<'a> {
             (urgency, &row.node.name, &row.node.peer)
         });
         Self {
-            look,
+            context,
             icons: ICONS,
-            bar: Bar::new(look, "nodes", "Search name or address", &statuses)
-                .with_clusters(look, "nodes"),
-            foot: Foot::cut(look, "nodes", &mut rows),
+            bar: FilterBar::new(context, "nodes", "Search name or address", &statuses)
+                .with_clusters(context, "nodes"),
+            foot: ListFooter::truncate(context, "nodes", &mut rows),
             rows,
-            sources: Sources::of(look),
-            commands: Commands::new(format!("consul catalog nodes{}", look.partition_flag()))
-                .and_get(look, &look.call_partition("/v1/catalog/nodes")),
+            sources: ImportSources::new(context),
+            commands: Commands::new(format!("consul catalog nodes{}", context.partition_flag()))
+                .and_get(context, &context.call_partition("/v1/catalog/nodes")),
         }
     }
 }
 
-fn row<'a>(look: &Look<'_>, node: &'a NodeRow) -> Row<'a> {
+fn row<'a>(context: &RenderContext<'_>, node: &'a NodeRow) -> Row<'a> {
     let note = match (&node.trouble, node.failing) {
         (Some(check), _) => Note::new(&**check),
         (None, 0) => Note::default(),
         (None, 1) => Note::new("1 failing instance"),
         (None, failing) => Note::new(format!("{failing} failing instances")),
     };
-    let (mark, note) = health(look, &node.peer, node.status, note);
-    Row { node, cluster: Cluster::of(look, &node.peer), mark, note }
+    let (mark, note) = health(context, &node.peer, node.status, note);
+    Row { node, cluster: ClusterLabel::new(context, &node.peer), mark, note }
 }

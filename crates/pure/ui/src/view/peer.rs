@@ -8,20 +8,20 @@ use syntax::shell::quoted;
 
 use super::{
     ICONS,
+    allowed_callers::AllowedCallers,
     button::Button,
-    fresh::Fresh,
+    freshness::FreshnessLabel,
     joined,
     menu::Menu,
     peer_dialogs::delete,
     peers::menu,
-    reach::Reach,
     steps::{Step, steps},
     trouble::Trouble,
 };
 use crate::{
     command::Commands,
-    facts::{Act, ExportRow, Peer, PeerRow, ServiceRow},
-    look::{Look, Mark},
+    context::{Badge, RenderContext},
+    data::{ExportRow, Peer, PeerRow, ServiceRow, UiAction},
     page::{Dialog, Tab, Topic},
     url,
 };
@@ -29,14 +29,14 @@ use crate::{
 #[derive(Template)]
 #[template(path = "peer.html")]
 pub(super) struct View<'a> {
-    look: &'a Look<'a>,
+    context: &'a RenderContext<'a>,
     icons: &'static str,
     peer: &'a Peer,
     row: &'a PeerRow,
     menu: Menu,
-    mark: Mark,
+    mark: Badge,
     trouble: Option<Trouble>,
-    fresh: Fresh,
+    fresh: FreshnessLabel,
     tab: Tab,
     tabs: Vec<TabLink>,
     steps: Vec<Step>,
@@ -53,16 +53,16 @@ struct TabLink {
 }
 
 impl<'a> View<'a> {
-    pub(super) fn new(look: &'a Look<'a>, row: &'a PeerRow, peer: &'a Peer) -> Self {
-        let tab = match look.facts.page.topic {
+    pub(super) fn new(context: &'a RenderContext<'a>, row: &'a PeerRow, peer: &'a Peer) -> Self {
+        let tab = match context.data.page.topic {
             Topic::Peer { tab, .. } => tab,
             _ => Tab::Overview,
         };
-        let link = |of: Tab, word: &'static str, count: Option<usize>| TabLink {
+        let link = |target: Tab, word: &'static str, count: Option<usize>| TabLink {
             word,
-            to: look.to_peer(&peer.name, of),
+            to: context.to_peer(&peer.name, target),
             count,
-            is_current: of == tab,
+            is_current: target == tab,
         };
         let mut tabs = vec![
             link(Tab::Overview, "Details", None),
@@ -72,36 +72,38 @@ impl<'a> View<'a> {
         if row.dials {
             tabs.push(link(Tab::Addresses, "Server addresses", Some(peer.addresses.len())));
         }
-        let dialog = match look.dialog() {
-            Some(Dialog::Delete(_)) => delete(look, row, look.to_peer(&peer.name, tab)).to_string(),
+        let dialog = match context.dialog() {
+            Some(Dialog::Delete(_)) => {
+                delete(context, row, context.to_peer(&peer.name, tab)).to_string()
+            }
             _ => String::new(),
         };
         Self {
-            look,
+            context,
             icons: ICONS,
             peer,
             row,
-            menu: menu(look, row, "peer-title".to_owned()),
-            mark: Mark::peer(row),
-            trouble: Trouble::of(row),
-            fresh: Fresh::of(look, row),
+            menu: menu(context, row, "peer-title".to_owned()),
+            mark: Badge::peer(row),
+            trouble: Trouble::for_peer(row),
+            fresh: FreshnessLabel::new(context, row),
             tab,
             tabs,
-            steps: steps(look, row, peer),
+            steps: steps(context, row, peer),
             export: Button::link(
                 "Export services",
-                look.to(&format!("peers/{}/export", url::segment(&peer.name))),
-                look.lacking(Act::Export),
+                context.to(&format!("peers/{}/export", url::segment(&peer.name))),
+                context.missing_permission(UiAction::ExportServices),
             )
             .main(peer.exported.is_empty()),
-            commands: commands(look, &peer.name, tab),
+            commands: commands(context, &peer.name, tab),
             dialog,
         }
     }
 
     /// Returns a service's health badge, which is unknown while the peer is disconnected.
-    fn health(&self, service: &ServiceRow) -> Mark {
-        Mark::health((!self.row.is_stale()).then_some(service.status))
+    fn health(&self, service: &ServiceRow) -> Badge {
+        Badge::health((!self.row.is_stale()).then_some(service.status))
     }
 
     fn lane(&self) -> Safe<&'static str> {
@@ -117,22 +119,22 @@ impl<'a> View<'a> {
     }
 
     fn callers(&self, export: &ExportRow) -> String {
-        Reach::of(self.look, export).to_string()
+        AllowedCallers::new(self.context, export).to_string()
     }
 }
 
 /// Builds the commands equivalent to the open tab.
-fn commands(look: &Look<'_>, name: &str, tab: Tab) -> Commands {
-    let (flags, word) = (look.partition_flag(), quoted(name));
+fn commands(context: &RenderContext<'_>, name: &str, tab: Tab) -> Commands {
+    let (flags, word) = (context.partition_flag(), quoted(name));
     let escaped = url::segment(name);
     match tab {
         Tab::Imported => Commands::default()
-            .and_get(look, &look.call(&format!("/v1/health/service/?peer={escaped}"))),
+            .and_get(context, &context.call(&format!("/v1/health/service/?peer={escaped}"))),
         Tab::Exported => {
             Commands::new(format!("consul peering exported-services -name {word}{flags}"))
-                .and_get(look, &look.call("/v1/exported-services"))
+                .and_get(context, &context.call("/v1/exported-services"))
         }
         _ => Commands::new(format!("consul peering read -name {word}{flags}"))
-            .and_get(look, &look.call(&format!("/v1/peering/{escaped}"))),
+            .and_get(context, &context.call(&format!("/v1/peering/{escaped}"))),
     }
 }

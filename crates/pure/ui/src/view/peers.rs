@@ -5,16 +5,16 @@ use model::PeeringState;
 
 use super::{
     ICONS,
-    bar::Bar,
+    bar::FilterBar,
     button::Button,
     menu::Menu,
     note::Note,
-    peer_dialogs::{Add, delete},
+    peer_dialogs::{AddPeerDialog, delete},
 };
 use crate::{
     command::Commands,
-    facts::{Act, PeerRow},
-    look::{Look, Mark},
+    context::{Badge, RenderContext},
+    data::{PeerRow, UiAction},
     page::{Dialog, Sort, Tab},
     url::element_id,
 };
@@ -22,12 +22,12 @@ use crate::{
 #[derive(Template)]
 #[template(path = "peers.html")]
 pub(super) struct View<'a> {
-    look: &'a Look<'a>,
+    context: &'a RenderContext<'a>,
     icons: &'static str,
     /// `None` if peering is disabled.
     add: Option<Button>,
     is_filtered: bool,
-    bar: Bar,
+    bar: FilterBar,
     rows: Vec<Row<'a>>,
     commands: Commands,
     dialog: String,
@@ -36,43 +36,47 @@ pub(super) struct View<'a> {
 struct Row<'a> {
     id: String,
     peer: &'a PeerRow,
-    mark: Mark,
+    mark: Badge,
     menu: Menu,
     note: Note,
 }
 
 impl<'a> View<'a> {
-    pub(super) fn new(look: &'a Look<'a>) -> Self {
-        let list = &look.facts.page.list;
-        let can_add = look.shell.peering_setting().is_none();
-        let lacking = look.lacking(Act::Connect);
-        let add = Button::dialog("Add peer connection", look.to("peers?add=generate"), lacking)
-            .main(true);
+    pub(super) fn new(context: &'a RenderContext<'a>) -> Self {
+        let list = &context.data.page.list;
+        let can_add = context.shell.peering_setting().is_none();
+        let missing_permission = context.missing_permission(UiAction::ManagePeerings);
+        let add = Button::dialog(
+            "Add peer connection",
+            context.to("peers?add=generate"),
+            missing_permission,
+        )
+        .main(true);
         let texts = |peer: &'a PeerRow| [&*peer.name, &*peer.id, &*peer.datacenter];
-        let found = look.facts.peers.iter().filter(|peer| list.fits("", texts(peer)));
-        let mut rows: Vec<Row<'a>> = found.map(|peer| row(look, peer)).collect();
+        let found = context.data.peers.iter().filter(|peer| list.matches("", texts(peer)));
+        let mut rows: Vec<Row<'a>> = found.map(|peer| row(context, peer)).collect();
         let statuses: Vec<_> = rows.iter().map(|row| (row.mark.word, row.mark.tone)).collect();
         rows.retain(|row| list.has_status(row.mark.word));
         if list.sort == Sort::Attention {
             rows.sort_by_key(|row| urgency(row.peer));
         }
-        let dialog = match look.dialog() {
+        let dialog = match context.dialog() {
             Some(Dialog::Delete(name)) => {
-                let peer = look.facts.peer(name);
-                peer.map(|peer| delete(look, peer, look.to("peers")).to_string())
+                let peer = context.data.peer(name);
+                peer.map(|peer| delete(context, peer, context.to("peers")).to_string())
             }
-            _ if can_add => Add::of(look).map(|dialog| dialog.to_string()),
+            _ if can_add => AddPeerDialog::from_url(context).map(|dialog| dialog.to_string()),
             _ => None,
         };
         Self {
-            look,
+            context,
             icons: ICONS,
             add: can_add.then_some(add),
             is_filtered: !list.query().is_empty(),
-            bar: Bar::new(look, "peers", "Search name or ID", &statuses),
+            bar: FilterBar::new(context, "peers", "Search name or ID", &statuses),
             rows,
-            commands: Commands::new(format!("consul peering list{}", look.partition_flag()))
-                .and_get(look, &look.call_partition("/v1/peerings")),
+            commands: Commands::new(format!("consul peering list{}", context.partition_flag()))
+                .and_get(context, &context.call_partition("/v1/peerings")),
             dialog: dialog.unwrap_or_default(),
         }
     }
@@ -90,24 +94,24 @@ fn urgency(peer: &PeerRow) -> u8 {
     }
 }
 
-fn row<'a>(look: &Look<'_>, peer: &'a PeerRow) -> Row<'a> {
+fn row<'a>(context: &RenderContext<'_>, peer: &'a PeerRow) -> Row<'a> {
     let id = element_id("p", &[&peer.name]);
     Row {
-        menu: menu(look, peer, format!("{id}.name")),
-        mark: Mark::peer(peer),
-        note: note(look, peer),
+        menu: menu(context, peer, format!("{id}.name")),
+        mark: Badge::peer(peer),
+        note: note(context, peer),
         peer,
         id,
     }
 }
 
 /// Builds a peer's action menu. A peering that is being deleted can only be viewed.
-pub(super) fn menu(look: &Look<'_>, peer: &PeerRow, about: String) -> Menu {
-    let to = |dialog: Dialog| look.to("peers") + &dialog.query();
+pub(super) fn menu(context: &RenderContext<'_>, peer: &PeerRow, label_id: String) -> Menu {
+    let to = |dialog: Dialog| context.to("peers") + &dialog.query();
     let name = &peer.name;
-    let menu = Menu::new(about)
-        .link("View", look.to_peer(name, Tab::Overview))
-        .needing(look.lacking(Act::Connect));
+    let menu = Menu::new(label_id)
+        .link("View", context.to_peer(name, Tab::Overview))
+        .with_missing_permission(context.missing_permission(UiAction::ManagePeerings));
     if peer.state == PeeringState::Deleting {
         return menu;
     }
@@ -119,10 +123,10 @@ pub(super) fn menu(look: &Look<'_>, peer: &PeerRow, about: String) -> Menu {
 }
 
 /// Describes a peer's problem and links to the next step.
-fn note(look: &Look<'_>, peer: &PeerRow) -> Note {
+fn note(context: &RenderContext<'_>, peer: &PeerRow) -> Note {
     let trouble = || peer.trouble.clone().unwrap_or_default();
-    let page = || look.to_peer(&peer.name, Tab::Overview);
-    let to = |dialog: Dialog| look.to("peers") + &dialog.query();
+    let page = || context.to_peer(&peer.name, Tab::Overview);
+    let to = |dialog: Dialog| context.to("peers") + &dialog.query();
     match peer.state {
         PeeringState::Failing if peer.trouble.is_some() => {
             Note::new(trouble()).with_link(page(), "Troubleshoot")
@@ -135,7 +139,9 @@ fn note(look: &Look<'_>, peer: &PeerRow) -> Note {
             Note::new("The token has not been used yet.").with_link(page(), "Continue setup")
         }
         PeeringState::Establishing => Note::new(trouble()),
-        PeeringState::Terminated if look.lacking(Act::Connect).is_none() => {
+        PeeringState::Terminated
+            if context.missing_permission(UiAction::ManagePeerings).is_none() =>
+        {
             Note::new("The peer deleted this peering.")
                 .with_dialog(to(Dialog::Delete(peer.name.clone())), "Delete local peering")
         }

@@ -1,16 +1,16 @@
 //! Display of an intention's action and service names.
 
 use crate::{
-    facts::Effect,
-    look::{Mark, Tone},
+    context::{Badge, Tone},
+    data::Effect,
 };
 
 /// Returns the badge for an intention's effect.
-pub(super) const fn effect(effect: Effect) -> Mark {
+pub(super) const fn effect(effect: Effect) -> Badge {
     match effect {
-        Effect::Allow => Mark::wide(Tone::Rule, "allow", "Allow"),
-        Effect::Deny => Mark::wide(Tone::Rule, "deny", "Deny"),
-        Effect::ByRequest => Mark::wide(Tone::Rule, "partly", "L7 rules"),
+        Effect::Allow => Badge::wide(Tone::Rule, "allow", "Allow"),
+        Effect::Deny => Badge::wide(Tone::Rule, "deny", "Deny"),
+        Effect::L7 => Badge::wide(Tone::Rule, "partly", "L7 rules"),
     }
 }
 

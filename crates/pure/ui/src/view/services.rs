@@ -4,50 +4,50 @@ use askama::Template;
 
 use super::{
     ICONS,
-    bar::Bar,
-    cluster::{Cluster, health},
-    foot::Foot,
+    bar::FilterBar,
+    cluster::{ClusterLabel, health},
+    footer::ListFooter,
     joined,
     note::Note,
-    sources::Sources,
+    sources::ImportSources,
 };
 use crate::{
     command::Commands,
-    facts::ServiceRow,
-    look::{Look, Mark},
+    context::{Badge, RenderContext},
+    data::ServiceRow,
     page::Sort,
 };
 
 #[derive(Template)]
 #[template(path = "services.html")]
 pub(super) struct View<'a> {
-    look: &'a Look<'a>,
+    context: &'a RenderContext<'a>,
     icons: &'static str,
-    bar: Bar,
+    bar: FilterBar,
     rows: Vec<Row<'a>>,
-    foot: Foot,
-    sources: Sources,
+    foot: ListFooter,
+    sources: ImportSources,
     commands: Commands,
 }
 
 struct Row<'a> {
     service: &'a ServiceRow,
-    cluster: Cluster,
-    mark: Mark,
+    cluster: ClusterLabel,
+    mark: Badge,
     note: Note,
     exported_to: String,
     tags: String,
 }
 
 impl<'a> View<'a> {
-    pub(super) fn new(look: &'a Look<'a>, services: &'a [ServiceRow]) -> Self {
-        let list = &look.facts.page.list;
-        let fits = |service: &&ServiceRow| {
+    pub(super) fn new(context: &'a RenderContext<'a>, services: &'a [ServiceRow]) -> Self {
+        let list = &context.data.page.list;
+        let matches_search = |service: &&ServiceRow| {
             let texts = service.tags.iter().map(|tag| &**tag).chain([&*service.name]);
-            list.fits(&service.peer, texts)
+            list.matches(&service.peer, texts)
         };
         let mut rows: Vec<Row<'a>> =
-            services.iter().filter(fits).map(|service| row(look, service)).collect();
+            services.iter().filter(matches_search).map(|service| row(context, service)).collect();
         let statuses: Vec<_> = rows.iter().map(|row| (row.mark.word, row.mark.tone)).collect();
         rows.retain(|row| list.has_status(row.mark.word));
         rows.sort_by_key(|row| {
@@ -55,29 +55,29 @@ impl<'a> View<'a> {
             (urgency, &row.service.name, &row.service.peer)
         });
         Self {
-            look,
+            context,
             icons: ICONS,
-            bar: Bar::new(look, "services", "Search name or tag", &statuses)
-                .with_clusters(look, "services"),
-            foot: Foot::cut(look, "services", &mut rows),
+            bar: FilterBar::new(context, "services", "Search name or tag", &statuses)
+                .with_clusters(context, "services"),
+            foot: ListFooter::truncate(context, "services", &mut rows),
             rows,
-            sources: Sources::of(look),
-            commands: Commands::new(format!("consul catalog services{}", look.flags()))
-                .and_get(look, &look.call("/v1/catalog/services")),
+            sources: ImportSources::new(context),
+            commands: Commands::new(format!("consul catalog services{}", context.flags()))
+                .and_get(context, &context.call("/v1/catalog/services")),
         }
     }
 }
 
-fn row<'a>(look: &Look<'_>, service: &'a ServiceRow) -> Row<'a> {
+fn row<'a>(context: &RenderContext<'_>, service: &'a ServiceRow) -> Row<'a> {
     let note = match &service.trouble {
         Some((check, node)) => Note::new(format!("{check} on {node}")),
         None => Note::default(),
     };
-    let (mark, note) = health(look, &service.peer, service.status, note);
+    let (mark, note) = health(context, &service.peer, service.status, note);
     let exported_to = match service.exported_to.len() {
         0..=3 => joined(&service.exported_to),
         count => format!("{count} peers"),
     };
-    let (cluster, tags) = (Cluster::of(look, &service.peer), joined(&service.tags));
+    let (cluster, tags) = (ClusterLabel::new(context, &service.peer), joined(&service.tags));
     Row { service, cluster, mark, note, exported_to, tags }
 }

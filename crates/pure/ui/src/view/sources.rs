@@ -2,11 +2,11 @@
 
 use askama::{Template, filters::HtmlSafe};
 
-use super::{cluster::Cluster, fresh::Fresh};
-use crate::look::Look;
+use super::{cluster::ClusterLabel, freshness::FreshnessLabel};
+use crate::context::RenderContext;
 
 /// Maximum number of peers listed by name. The rest have more recent data.
-const MOST: usize = 8;
+const MAX_LISTED_PEERS: usize = 8;
 
 /// A list of peers with the age of their data. Renders nothing if there are none.
 #[derive(Clone, Debug, Template)]
@@ -14,27 +14,29 @@ const MOST: usize = 8;
     source = r#"{% if !peers.is_empty() %}<p class="foot soft">Imported from: {% for (peer, fresh) in peers %}{% if !loop.first %}; {% endif %}{{ peer }} {{ fresh }}{% endfor %}{% if others > 0 %}; {{ others }} more with newer data{% endif %}.</p>{% endif %}"#,
     ext = "html"
 )]
-pub(super) struct Sources {
-    peers: Vec<(Cluster, Fresh)>,
+pub(super) struct ImportSources {
+    peers: Vec<(ClusterLabel, FreshnessLabel)>,
     others: usize,
 }
 
-impl HtmlSafe for Sources {}
+impl HtmlSafe for ImportSources {}
 
-impl Sources {
+impl ImportSources {
     /// Collects the peers that pass the list's peer filter and have made contact.
-    pub(super) fn of(look: &Look<'_>) -> Self {
-        let list = &look.facts.page.list;
-        let mut peers: Vec<_> = look
-            .facts
+    pub(super) fn new(context: &RenderContext<'_>) -> Self {
+        let list = &context.data.page.list;
+        let mut peers: Vec<_> = context
+            .data
             .peers
             .iter()
-            .filter(|peer| peer.heard.is_some() && list.is_about(&peer.name))
+            .filter(|peer| peer.last_contact.is_some() && list.includes_peer(&peer.name))
             .collect();
-        peers.sort_by_key(|peer| (!peer.is_stale(), peer.heard));
-        let others = peers.len().saturating_sub(MOST);
-        let named = peers.into_iter().take(MOST);
-        let peers = named.map(|peer| (Cluster::of(look, &peer.name), Fresh::of(look, peer)));
+        peers.sort_by_key(|peer| (!peer.is_stale(), peer.last_contact));
+        let others = peers.len().saturating_sub(MAX_LISTED_PEERS);
+        let listed = peers.into_iter().take(MAX_LISTED_PEERS);
+        let peers = listed.map(|peer| {
+            (ClusterLabel::new(context, &peer.name), FreshnessLabel::new(context, peer))
+        });
         Self { peers: peers.collect(), others }
     }
 }

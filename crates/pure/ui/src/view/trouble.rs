@@ -2,22 +2,22 @@
 
 use model::PeeringState;
 
-use crate::facts::PeerRow;
+use crate::data::PeerRow;
 
 /// A summary of the problem, advice, and the server's error message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Trouble {
-    pub(super) what: String,
-    pub(super) meaning: String,
-    pub(super) said: String,
+    pub(super) headline: String,
+    pub(super) advice: String,
+    pub(super) message: String,
 }
 
 impl Trouble {
     /// Describes the peer's problem, or returns `None` if it is healthy.
-    pub(super) fn of(peer: &PeerRow) -> Option<Self> {
+    pub(super) fn for_peer(peer: &PeerRow) -> Option<Self> {
         let name = &peer.name;
-        let said = peer.trouble.clone().unwrap_or_default();
-        let (what, meaning) = match peer.state {
+        let message = peer.trouble.clone().unwrap_or_default();
+        let (headline, advice) = match peer.state {
             PeeringState::Active if peer.is_degraded() => (
                 "Connected, but an update was rejected.".to_owned(),
                 "The importing cluster keeps its previous version of that resource.".to_owned(),
@@ -46,6 +46,6 @@ impl Trouble {
                 ("This peering is being deleted.".to_owned(), "Its imported data is being removed.".to_owned())
             }
         };
-        Some(Self { what, meaning, said })
+        Some(Self { headline, advice, message })
     }
 }

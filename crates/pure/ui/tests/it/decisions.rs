@@ -43,7 +43,7 @@ fn shows_overridden_intentions_and_default_policy_last() {
         ]
     );
     for (allows, default) in [(true, "Allow"), (false, "Deny")] {
-        let html = sample.facts("fra1/services/db").html(&with_policy(allows, false));
+        let html = sample.data("fra1/services/db").html(&with_policy(allows, false));
         let last = format!("Any other source fra1 {default} Default policy");
         assert_eq!(callers(&html), ["prometheus fra1 Allow prometheus → * (allow)", &last]);
     }
@@ -54,7 +54,7 @@ fn denies_peer_if_service_is_not_exported() {
     let mut sample = Sample::new();
     let sources = json!([{"Name": "web", "Peer": "ams1", "Action": "allow"}]);
     intentions(&mut sample, "invoices", &sources);
-    let html = sample.facts("fra1/services/invoices").html(&with_policy(true, true));
+    let html = sample.data("fra1/services/invoices").html(&with_policy(true, true));
     assert_eq!(
         callers(&html),
         [
@@ -72,7 +72,7 @@ fn omits_intentions_hidden_by_acls_and_shows_notice() {
     intentions(&mut sample, "api", &json!([{"Name": "intruder", "Action": "deny"}]));
     let rules = r#"service "api" { policy = "read" intentions = "deny" }
         node_prefix "" { policy = "read" }"#;
-    let html = sample.facts_within("fra1/services/api", rules).html(&shell());
+    let html = sample.data_with_rules("fra1/services/api", rules).html(&shell());
     assert!(html.contains("ACLs hide some intentions") && !html.contains("intruder"), "{html}");
 }
 
@@ -94,22 +94,22 @@ fn export_callers_follow_precedence_and_default_policy() {
     let mut sample = Sample::new();
     sample.register_sidecar("fra1-app-04", "products", "passing");
     let from = |name, action| json!({"Name": name, "Peer": "ams1", "Action": action});
-    let shown = |sample: &Sample, allows_peers| {
-        row(&sample.facts(EXPORTED).html(&with_policy(true, allows_peers)), "products")
+    let callers_cell = |sample: &Sample, allows_peers| {
+        row(&sample.data(EXPORTED).html(&with_policy(true, allows_peers)), "products")
     };
-    assert_eq!(shown(&sample, true), "products all services");
+    assert_eq!(callers_cell(&sample, true), "products all services");
     intentions(&mut sample, "*", &json!([from("audit", "allow")]));
     intentions(&mut sample, "products", &json!([from("batch", "deny")]));
-    assert_eq!(shown(&sample, false), "products audit");
-    assert_eq!(shown(&sample, true), "products all services except batch");
+    assert_eq!(callers_cell(&sample, false), "products audit");
+    assert_eq!(callers_cell(&sample, true), "products all services except batch");
     intentions(&mut sample, "products", &json!([from("*", "deny")]));
-    assert_eq!(shown(&sample, false), "products none");
-    assert_eq!(shown(&sample, true), "products services outside the default namespace");
-    let everyone = json!([{"Name": "*", "Namespace": "*", "Peer": "ams1", "Action": "deny"}]);
+    assert_eq!(callers_cell(&sample, false), "products none");
+    assert_eq!(callers_cell(&sample, true), "products services outside the default namespace");
+    let wildcard_deny = json!([{"Name": "*", "Namespace": "*", "Peer": "ams1", "Action": "deny"}]);
     intentions(&mut sample, "*", &json!([from("audit", "deny")]));
-    intentions(&mut sample, "products", &everyone);
-    assert_eq!(shown(&sample, true), "products none");
-    let html = sample.facts_within(EXPORTED, r#"peering = "read" mesh = "read""#).html(&shell());
+    intentions(&mut sample, "products", &wildcard_deny);
+    assert_eq!(callers_cell(&sample, true), "products none");
+    let html = sample.data_with_rules(EXPORTED, r#"peering = "read" mesh = "read""#).html(&shell());
     assert_eq!(row(&html, "products"), "products Unknown: needs intention:read");
 }
 

@@ -2,24 +2,24 @@
 
 use proptest::prelude::*;
 use serde_json::Value;
-use ui::{Facts, Page};
+use ui::{Page, PageData};
 
 use super::{
+    rendered::PAGES,
     sample::{Sample, shell},
-    written::PAGES,
 };
 
 /// A payload that breaks out of any HTML context and opens its own element.
-const EVIL: &str =
+const XSS_PAYLOAD: &str =
     r#"'"`></textarea></script></pre>--><evil evil=1 onclick=evil><!--[--><a href='javascript:"#;
 
 /// Tokenizes a page, supporting only the HTML that our templates produce, and returns everything
 /// suspicious.
-fn problems(html: &str) -> Vec<String> {
+fn find_injections(html: &str) -> Vec<String> {
     let mut found = Vec::new();
     let mut rest = html;
-    while let Some(at) = rest.find('<') {
-        rest = &rest[at..];
+    while let Some(offset) = rest.find('<') {
+        rest = &rest[offset..];
         if let Some(comment) = rest.strip_prefix("<!--") {
             let end = comment.find("-->").unwrap_or(comment.len());
             if comment[..end].contains("evil") {
@@ -29,7 +29,7 @@ fn problems(html: &str) -> Vec<String> {
             continue;
         }
         let (tag, after) = tag(&rest[1..]);
-        found.extend(tag.into_iter().filter(|word| is_wrong(word)));
+        found.extend(tag.into_iter().filter(|word| is_suspicious(word)));
         rest = after;
     }
     found
@@ -38,12 +38,12 @@ fn problems(html: &str) -> Vec<String> {
 /// Splits a tag into its name and `name=value` pairs, and returns the remaining input.
 fn tag(text: &str) -> (Vec<String>, &str) {
     let (mut words, mut word, mut is_quoted) = (Vec::new(), String::new(), false);
-    for (at, c) in text.char_indices() {
+    for (offset, c) in text.char_indices() {
         match c {
             '"' => is_quoted = !is_quoted,
             '>' if !is_quoted => {
                 words.push(word);
-                return (words, &text[at + 1..]);
+                return (words, &text[offset + 1..]);
             }
             c if c.is_whitespace() && !is_quoted => words.push(std::mem::take(&mut word)),
             c => word.push(c),
@@ -52,22 +52,22 @@ fn tag(text: &str) -> (Vec<String>, &str) {
     (vec![format!("evil: unclosed tag: {text:.100}")], "")
 }
 
-fn is_wrong(word: &str) -> bool {
+fn is_suspicious(word: &str) -> bool {
     let (name, value) = word.split_once('=').unwrap_or((word, ""));
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-/!".contains(c);
-    let is_address = ["href", "src", "data-send", "data-then"].contains(&name);
-    let leads_away = is_address && value.trim_start().starts_with("javascript:");
-    name.contains("evil") || !name.chars().all(is_plain) || name.starts_with("on") || leads_away
+    let is_url_attribute = ["href", "src", "data-send", "data-then"].contains(&name);
+    let is_script_url = is_url_attribute && value.trim_start().starts_with("javascript:");
+    name.contains("evil") || !name.chars().all(is_plain) || name.starts_with("on") || is_script_url
 }
 
 /// Calls `change` on every string in a JSON value, including the keys of metadata maps.
-fn texts(value: &mut Value, change: &mut dyn FnMut(&mut String)) {
+fn visit_strings(value: &mut Value, change: &mut dyn FnMut(&mut String)) {
     match value {
         Value::String(text) => change(text),
-        Value::Array(items) => items.iter_mut().for_each(|item| texts(item, change)),
+        Value::Array(items) => items.iter_mut().for_each(|item| visit_strings(item, change)),
         Value::Object(map) => {
             for (key, item) in map {
-                texts(item, change);
+                visit_strings(item, change);
                 if let ("Meta" | "meta", Value::Object(pairs)) = (key.as_str(), item) {
                     let renamed = std::mem::take(pairs).into_iter().map(|(mut name, value)| {
                         change(&mut name);
@@ -83,20 +83,24 @@ fn texts(value: &mut Value, change: &mut dyn FnMut(&mut String)) {
 
 /// Replaces the selected strings in the page data with `text`. Returns `None` if the result does
 /// not deserialize, as with an enum field.
-fn with(facts: &Value, text: &str, is_chosen: impl Fn(usize) -> bool) -> Option<Facts> {
-    let (mut facts, mut place) = (facts.clone(), 0);
-    texts(&mut facts, &mut |old| {
-        if is_chosen(place) {
+fn replace_strings(
+    data: &Value,
+    text: &str,
+    is_chosen: impl Fn(usize) -> bool,
+) -> Option<PageData> {
+    let (mut data, mut position) = (data.clone(), 0);
+    visit_strings(&mut data, &mut |old| {
+        if is_chosen(position) {
             text.clone_into(old);
         }
-        place += 1;
+        position += 1;
     });
-    serde_json::from_value(facts).ok()
+    serde_json::from_value(data).ok()
 }
 
-fn count(facts: &Value) -> usize {
+fn count(data: &Value) -> usize {
     let mut count = 0;
-    texts(&mut facts.clone(), &mut |_| count += 1);
+    visit_strings(&mut data.clone(), &mut |_| count += 1);
     count
 }
 
@@ -104,9 +108,9 @@ fn count(facts: &Value) -> usize {
 fn page_data_round_trips_through_json() {
     let sample = Sample::new();
     for path in PAGES {
-        let facts = sample.facts(path);
-        let json = serde_json::to_value(&facts).unwrap();
-        assert_eq!(serde_json::from_value::<Facts>(json).unwrap(), facts, "{path}");
+        let data = sample.data(path);
+        let json = serde_json::to_value(&data).unwrap();
+        assert_eq!(serde_json::from_value::<PageData>(json).unwrap(), data, "{path}");
     }
 }
 
@@ -114,24 +118,25 @@ fn page_data_round_trips_through_json() {
 fn every_string_in_page_data_is_escaped() {
     let sample = Sample::new();
     for path in PAGES {
-        let facts = serde_json::to_value(sample.facts(path)).unwrap();
-        let free: Vec<bool> = (0..count(&facts))
-            .map(|place| with(&facts, EVIL, |one| one == place).is_some())
+        let data = serde_json::to_value(sample.data(path)).unwrap();
+        let is_replaceable: Vec<bool> = (0..count(&data))
+            .map(|position| replace_strings(&data, XSS_PAYLOAD, |one| one == position).is_some())
             .collect();
-        let evil = with(&facts, EVIL, |place| free[place]).unwrap_or_else(|| panic!("{path}"));
+        let evil = replace_strings(&data, XSS_PAYLOAD, |position| is_replaceable[position])
+            .unwrap_or_else(|| panic!("{path}"));
         let html = evil.html(&shell());
         assert!(html.contains("evil=1 onclick=evil"), "{path} does not display the payload");
-        assert_eq!(problems(&html), Vec::<String>::new(), "{path}");
+        assert_eq!(find_injections(&html), Vec::<String>::new(), "{path}");
     }
 }
 
 #[test]
 fn scanner_detects_injected_markup() {
-    assert_eq!(problems("<p class=\"a b\" hidden>x</p>"), Vec::<String>::new());
+    assert_eq!(find_injections("<p class=\"a b\" hidden>x</p>"), Vec::<String>::new());
     for html in
         ["<p><evil>", "<p evil=\"1\">", "<p onclick=\"x\">", "<a href=\"javascript:x\">", "<p '>"]
     {
-        assert_ne!(problems(html), Vec::<String>::new(), "{html}");
+        assert_ne!(find_injections(html), Vec::<String>::new(), "{html}");
     }
 }
 
@@ -140,13 +145,13 @@ proptest! {
     #[test]
     fn arbitrary_text_in_any_field_is_escaped(
         page in 0..PAGES.len(),
-        place in any::<prop::sample::Index>(),
+        position in any::<prop::sample::Index>(),
         text in r#"([<>"'&=/ -]|evil|<!--|\PC){0,20}"#,
     ) {
-        let facts = serde_json::to_value(Sample::new().facts(PAGES[page])).unwrap();
-        let place = place.index(count(&facts));
-        if let Some(changed) = with(&facts, &text, |one| one == place) {
-            prop_assert_eq!(problems(&changed.html(&shell())), Vec::<String>::new());
+        let data = serde_json::to_value(Sample::new().data(PAGES[page])).unwrap();
+        let position = position.index(count(&data));
+        if let Some(changed) = replace_strings(&data, &text, |one| one == position) {
+            prop_assert_eq!(find_injections(&changed.html(&shell())), Vec::<String>::new());
         }
     }
     #[test]
@@ -156,8 +161,8 @@ proptest! {
         query in r#"([/%<>"'&=+]|add|delete|clone|peer|status|source|filter|sort|\PC){0,20}"#,
     ) {
         if let Some(page) = Page::parse(&format!("fra1/{topic}{rest}"), &query) {
-            let html = Sample::empty().facts_of(&page).html(&shell());
-            prop_assert_eq!(problems(&html), Vec::<String>::new());
+            let html = Sample::empty().data_for_page(&page).html(&shell());
+            prop_assert_eq!(find_injections(&html), Vec::<String>::new());
         }
     }
 }

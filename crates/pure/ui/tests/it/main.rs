@@ -4,6 +4,6 @@ mod access;
 mod decisions;
 mod health;
 mod hostile;
+mod rendered;
 mod sample;
 mod text;
-mod written;

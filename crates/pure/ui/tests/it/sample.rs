@@ -11,7 +11,7 @@ use model::{
 };
 use serde_json::{Value, json};
 use state::{Command, Envelope, FORMAT, Reply, RequestId, Store, query};
-use ui::{Facts, Live, Page, Shell, Visitor};
+use ui::{LivePeerings, Page, PageData, Shell, Visitor};
 
 pub(crate) const POLICY: &str = "1f0e9d8c-7b6a-4594-8372-615f4e3d2c1b";
 pub(crate) const ROLE: &str = "7c6b5a49-3827-4160-9f5e-4d3c2b1a0f9e";
@@ -25,13 +25,13 @@ const NOW: u64 = 1_797_590_467_000;
 /// A store and the leader's peering stream state.
 pub(crate) struct Sample {
     store: Store,
-    live: Live,
+    live: LivePeerings,
 }
 
 impl Sample {
     /// Creates an empty cluster.
     pub(crate) fn empty() -> Self {
-        Self { store: Store::default(), live: Live::default() }
+        Self { store: Store::default(), live: LivePeerings::default() }
     }
 
     /// Creates a cluster with services, peers, config entries, ACL objects and keys.
@@ -40,7 +40,7 @@ impl Sample {
         sample.register_services();
         sample.establish_peers();
         sample.write_entries();
-        sample.write_access();
+        sample.write_acl_objects();
         for (key, value) in [
             ("shop/checkout/delivery-fee", "{\n  \"standard\": 4.90,\n  \"express\": 12.50\n}"),
             ("shop/checkout/currency", "EUR"),
@@ -55,28 +55,28 @@ impl Sample {
     }
 
     /// Reads the data of the page at `path`, without ACLs.
-    pub(crate) fn facts(&self, path: &str) -> Facts {
+    pub(crate) fn data(&self, path: &str) -> PageData {
         let (path, query) = path.split_once('?').unwrap_or((path, ""));
         let page = Page::parse(path, query).unwrap_or_else(|| panic!("no page {path}"));
-        self.facts_of(&page)
+        self.data_for_page(&page)
     }
 
     /// Reads the data of the page at `path` as a token with these ACL rules.
-    pub(crate) fn facts_within(&self, path: &str, rules: &str) -> Facts {
+    pub(crate) fn data_with_rules(&self, path: &str, rules: &str) -> PageData {
         let (path, query) = path.split_once('?').unwrap_or((path, ""));
         let page = Page::parse(path, query).unwrap_or_else(|| panic!("no page {path}"));
-        let rights = Authorizer::new(Rules::parse(rules).unwrap(), DefaultPolicy::Deny);
-        let reader = state::Reader::with_rights(&self.store, &rights);
-        page.facts(&reader, &self.live, Timestamp::from_millis(NOW))
+        let authorizer = Authorizer::new(Rules::parse(rules).unwrap(), DefaultPolicy::Deny);
+        let reader = state::Reader::with_authorizer(&self.store, &authorizer);
+        page.data(&reader, &self.live, Timestamp::from_millis(NOW))
     }
 
-    pub(crate) fn facts_of(&self, page: &Page) -> Facts {
+    pub(crate) fn data_for_page(&self, page: &Page) -> PageData {
         let reader = state::Reader::new(&self.store);
-        page.facts(&reader, &self.live, Timestamp::from_millis(NOW))
+        page.data(&reader, &self.live, Timestamp::from_millis(NOW))
     }
 
     pub(crate) fn html(&self, path: &str) -> String {
-        self.facts(path).html(&shell())
+        self.data(path).html(&shell())
     }
 
     pub(crate) fn apply(&mut self, command: Command) {
@@ -84,7 +84,7 @@ impl Sample {
         let request_id = RequestId(index, 1);
         let envelope = Envelope { format: FORMAT, now: NOW, request_id, command };
         let applied = self.store.apply(index, &envelope);
-        assert!(!matches!(applied.reply, Reply::Refused(_)), "{:?}", applied.reply);
+        assert!(!matches!(applied.reply, Reply::Rejected(_)), "{:?}", applied.reply);
     }
 
     pub(crate) fn put_key(&mut self, key: &str, value: &[u8]) {
@@ -167,9 +167,10 @@ impl Sample {
     }
 
     fn establish_peers(&mut self) {
-        let at = |seconds: u64| Timestamp::from_millis(NOW - seconds * 1_000);
-        let verified = |seconds| Some(Freshness::Verified { at: at(seconds), index: 48_112 });
-        let refused = "dial tcp 10.4.0.12:8503: connect: connection refused";
+        let seconds_ago = |seconds: u64| Timestamp::from_millis(NOW - seconds * 1_000);
+        let verified =
+            |seconds| Some(Freshness::Verified { at: seconds_ago(seconds), index: 48_112 });
+        let dial_error = "dial tcp 10.4.0.12:8503: connect: connection refused";
         let too_large = "invoices was not sent: its 9000000 bytes exceed the 8 MiB message limit; the peer keeps its previous version";
         let peers = [
             ("ams1", PeeringState::Active, verified(4), None),
@@ -177,16 +178,16 @@ impl Sample {
             (
                 "billing",
                 PeeringState::Active,
-                Some(Freshness::Heard { at: at(8) }),
+                Some(Freshness::Heard { at: seconds_ago(8) }),
                 Some(too_large),
             ),
-            ("warehouse-gdansk", PeeringState::Failing, verified(192), Some(refused)),
+            ("warehouse-gdansk", PeeringState::Failing, verified(192), Some(dial_error)),
             ("store-lille", PeeringState::Terminated, None, None),
             ("store-porto", PeeringState::Pending, None, None),
         ];
         let mut rows = Vec::new();
-        for (place, (name, state, freshness, trouble)) in peers.into_iter().enumerate() {
-            let mut row = self.generate(place, name);
+        for (index, (name, state, freshness, trouble)) in peers.into_iter().enumerate() {
+            let mut row = self.generate(index, name);
             if state == PeeringState::Terminated {
                 let id = row.peering.id.clone();
                 self.apply(Command::PeeringTerminate { id, epoch: None });
@@ -198,7 +199,7 @@ impl Sample {
                 row.peering.stream_status.imported_services =
                     ["labels", "picking", "stock"].map(Into::into).into();
                 row.peering.stream_status.exported_services = vec!["orders".into()];
-                row.peering.stream_status.last_send = Some(at(30));
+                row.peering.stream_status.last_send = Some(seconds_ago(30));
                 row.live = Some(Stream {
                     freshness,
                     synced: trouble.is_none(),
@@ -209,16 +210,16 @@ impl Sample {
             row.peering.state = state;
             rows.push(Arc::new(row));
         }
-        self.live = Live::new(rows);
+        self.live = LivePeerings::new(rows);
     }
 
     /// Creates a peering. This cluster is the dialer for odd indexes and the acceptor for even
     /// ones.
-    fn generate(&mut self, place: usize, name: &str) -> StoredPeering {
+    fn generate(&mut self, index: usize, name: &str) -> StoredPeering {
         let addresses =
-            if place % 2 == 1 { vec!["10.4.0.12:8503", "10.4.0.13:8503"] } else { vec![] };
+            if index % 2 == 1 { vec!["10.4.0.12:8503", "10.4.0.13:8503"] } else { vec![] };
         let peering = serde_json::from_value(json!({
-            "ID": format!("462c45e8-018e-f19d-85eb-1fc1bcc2ef1{place}"), "Name": name,
+            "ID": format!("462c45e8-018e-f19d-85eb-1fc1bcc2ef1{index}"), "Name": name,
             "Meta": {"env": "production"}, "Remote": {"Datacenter": format!("{name}-dc")},
             "PeerServerAddresses": addresses, "State": "PENDING",
         }));
@@ -236,26 +237,26 @@ impl Sample {
         }
     }
 
-    fn write_access(&mut self) {
-        let of = |value: Value| serde_json::from_value(json!({ "Acl": value })).unwrap();
+    fn write_acl_objects(&mut self) {
+        let acl_command = |value: Value| serde_json::from_value(json!({ "Acl": value })).unwrap();
         let policy = json!({"ID": POLICY, "Name": "readers", "Description": "Read-only access",
             "Rules": "key_prefix \"\" { policy = \"read\" }", "Datacenters": ["fra1"]});
-        self.apply(of(json!({"PolicyPut": {"policy": policy, "create": true}})));
+        self.apply(acl_command(json!({"PolicyPut": {"policy": policy, "create": true}})));
         let links = json!([{"ID": POLICY, "Name": "readers"}]);
         let role = json!({"ID": ROLE, "Name": "operators", "Policies": links,
             "ServiceIdentities": [{"ServiceName": "web"}],
             "NodeIdentities": [{"NodeName": "n1", "Datacenter": "fra1"}]});
-        self.apply(of(json!({"RolePut": {"role": role, "create": true}})));
+        self.apply(acl_command(json!({"RolePut": {"role": role, "create": true}})));
         let token = json!({"accessor_id": TOKEN, "secret_id": SECRET, "description": "deploys the shop",
             "grants": {"Policies": links, "ServiceIdentities": [{"ServiceName": "shop"}]},
             "roles": [{"ID": ROLE, "Name": "operators"}]});
-        self.apply(of(json!({"TokenPut": {"token": token, "create": true}})));
-        self.apply(of(json!({"AuthMethodPut": {"Name": "people", "Type": "oidc",
+        self.apply(acl_command(json!({"TokenPut": {"token": token, "create": true}})));
+        self.apply(acl_command(json!({"AuthMethodPut": {"Name": "people", "Type": "oidc",
             "DisplayName": "Example SSO", "MaxTokenTTL": "1h",
             "Config": {"OIDCClientID": "consul", "OIDCClientSecret": SECRET}}})));
         let rule = json!({"ID": "3d2c1b0a-9f8e-4d7c-8b6a-5f4e3d2c1b0a", "AuthMethod": "people",
             "Selector": "value.team==shop", "BindType": "role", "BindName": "operators"});
-        self.apply(of(json!({"BindingRulePut": {"rule": rule, "create": true}})));
+        self.apply(acl_command(json!({"BindingRulePut": {"rule": rule, "create": true}})));
     }
 
     fn write_entries(&mut self) {
@@ -280,6 +281,6 @@ impl Sample {
 
 /// Returns a shell with ACLs enabled and a logged-in user.
 pub(crate) fn shell() -> Shell {
-    let visitor = Visitor::Holder { name: "Ada".into(), accessor: "5e4d3c2b-1a0f".into() };
+    let visitor = Visitor::Authenticated { name: "Ada".into(), accessor: "5e4d3c2b-1a0f".into() };
     Shell { visitor, ..Shell::new("fra1", "0.4.0") }
 }

@@ -9,28 +9,28 @@ use state::{Command, query};
 
 /// Delay before the first update, as in Consul, and interval between checks that the coordinate
 /// still exists. Deregistering the node deletes it.
-const EVERY: Duration = Duration::from_secs(15);
+const UPDATE_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Republishes the coordinate of `node` whenever it is missing. Never returns.
-pub(crate) async fn keep(node: &Node, cluster: &ClusterClient) {
+pub(crate) async fn run(node: &Node, cluster: &ClusterClient) {
     loop {
-        tokio::time::sleep(EVERY).await;
-        if !is_known(node, cluster)
-            && let Err(error) = tell(node, cluster).await
+        tokio::time::sleep(UPDATE_INTERVAL).await;
+        if !is_published(node, cluster)
+            && let Err(error) = publish(node, cluster).await
         {
             tracing::debug!(%error, "failed to update the node coordinate; will retry");
         }
     }
 }
 
-fn is_known(node: &Node, cluster: &ClusterClient) -> bool {
+fn is_published(node: &Node, cluster: &ClusterClient) -> bool {
     let (partition, node) = (node.partition.clone(), node.node.clone());
     let query = query::NodeCoordinates { partition, node };
-    let known = cluster.query_stale(&Caller::Agent, &query);
-    known.is_ok_and(|rows| !rows.is_empty())
+    let result = cluster.query_stale(&Caller::Agent, &query);
+    result.is_ok_and(|rows| !rows.is_empty())
 }
 
-async fn tell(node: &Node, cluster: &ClusterClient) -> Result<(), server::RpcError> {
+async fn publish(node: &Node, cluster: &ClusterClient) -> Result<(), server::RpcError> {
     let row = NodeCoordinate {
         node: node.node.clone(),
         segment: "".into(),

@@ -11,13 +11,13 @@ use crate::Agent;
 const H2: &[u8] = b"h2";
 
 /// Time that a client gets to read the alert after a failed handshake.
-const PARTING: Duration = Duration::from_secs(1);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum number of bytes drained after a failed handshake.
-const PARTING_BYTES: u64 = 64 * 1024;
+const MAX_DRAIN_BYTES: u64 = 64 * 1024;
 
 /// An established TLS connection.
 #[derive(Debug)]
-pub struct Secured<S> {
+pub struct TlsConnection<S> {
     pub stream: TlsStream<S>,
     /// `true` if ALPN negotiated HTTP/2, `false` for HTTP/1.1.
     pub is_http2: bool,
@@ -29,36 +29,36 @@ impl Agent {
     /// # Errors
     /// Fails if the handshake is rejected, the client disconnects, or
     /// `limits.https_handshake_timeout` elapses.
-    pub async fn secure<S>(&self, stream: S) -> io::Result<Secured<S>>
+    pub async fn accept_tls<S>(&self, stream: S) -> io::Result<TlsConnection<S>>
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        let patience = self.config().limits.https_handshake_timeout;
+        let timeout = self.config().limits.https_handshake_timeout;
         let handshake = TlsAcceptor::from(self.tls().https()).accept(stream).into_fallible();
-        let shaken = if patience.is_zero() {
+        let result = if timeout.is_zero() {
             handshake.await
         } else {
-            tokio::time::timeout(patience, handshake).await?
+            tokio::time::timeout(timeout, handshake).await?
         };
-        let stream = match shaken {
+        let stream = match result {
             Ok(stream) => stream,
             Err((error, stream)) => {
-                part(stream).await;
+                drain_and_close(stream).await;
                 return Err(error);
             }
         };
         let is_http2 = stream.get_ref().1.alpn_protocol() == Some(H2);
-        Ok(Secured { stream, is_http2 })
+        Ok(TlsConnection { stream, is_http2 })
     }
 }
 
 /// Closes a connection after a failed handshake. Drains pending input first; otherwise a reset
 /// would make the client's OS discard the TLS alert.
-async fn part<S: AsyncRead + AsyncWrite + Unpin>(mut stream: S) {
-    let parting = async {
+async fn drain_and_close<S: AsyncRead + AsyncWrite + Unpin>(mut stream: S) {
+    let drain = async {
         stream.shutdown().await?;
-        tokio::io::copy(&mut stream.take(PARTING_BYTES), &mut tokio::io::sink()).await
+        tokio::io::copy(&mut stream.take(MAX_DRAIN_BYTES), &mut tokio::io::sink()).await
     };
     // A timeout or I/O error here is harmless.
-    let _ = tokio::time::timeout(PARTING, parting).await;
+    let _ = tokio::time::timeout(DRAIN_TIMEOUT, drain).await;
 }

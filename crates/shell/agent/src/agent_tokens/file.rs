@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, fs, io::ErrorKind, path::Path};
 
-use config::OwnToken;
+use config::AgentTokenKind;
 use model::{Secret, Str, acl::fingerprint};
 use serde_json::{Map, Value};
 
@@ -11,7 +11,7 @@ use crate::StartError;
 
 const CHECKSUM: &str = "checksum";
 
-type Tokens = BTreeMap<OwnToken, Secret<String>>;
+type Tokens = BTreeMap<AgentTokenKind, Secret<String>>;
 
 /// Reads the tokens that are usable, and warns if the file is damaged.
 pub(super) fn load(path: &Path) -> Result<Tokens, StartError> {
@@ -37,11 +37,12 @@ fn decode(bytes: &[u8]) -> (Tokens, Option<&'static str>) {
         return (Tokens::new(), Some("the file is not a JSON object"));
     };
     let (stored, count) = (members.remove(CHECKSUM), members.len());
-    let own = |(name, secret): (String, Value)| match (OwnToken::named(&name), secret) {
-        (Some(token), Value::String(secret)) => Some((token, Secret::new(secret))),
-        _ => None,
-    };
-    let known: Vec<_> = members.into_iter().filter_map(own).collect();
+    let parse_member =
+        |(name, secret): (String, Value)| match (AgentTokenKind::from_name(&name), secret) {
+            (Some(token), Value::String(secret)) => Some((token, Secret::new(secret))),
+            _ => None,
+        };
+    let known: Vec<_> = members.into_iter().filter_map(parse_member).collect();
     let is_complete = known.len() == count;
     let tokens: Tokens = known.into_iter().collect();
     let damage = if !is_complete {
@@ -80,8 +81,10 @@ mod tests {
     #[test]
     fn every_flipped_bit_is_reported() {
         let secret = |text: &str| Secret::new(text.to_owned());
-        let tokens =
-            Tokens::from([(OwnToken::Default, secret("d-1")), (OwnToken::Dns, secret("n"))]);
+        let tokens = Tokens::from([
+            (AgentTokenKind::Default, secret("d-1")),
+            (AgentTokenKind::Dns, secret("n")),
+        ]);
         let bytes = encode(&tokens).into_bytes();
         assert_eq!(decode(&bytes), (tokens, None));
         for bit in 0..bytes.len() * 8 {
@@ -95,9 +98,9 @@ mod tests {
     #[test]
     fn reads_file_without_checksum_and_salvages_intact_tokens() {
         let (tokens, damage) = decode(br#"{"default":"d"}"#);
-        assert_eq!((tokens[&OwnToken::Default].expose().as_str(), damage), ("d", None));
+        assert_eq!((tokens[&AgentTokenKind::Default].expose().as_str(), damage), ("d", None));
         let (tokens, damage) = decode(br#"{"agent":"a","defaulu":"d"}"#);
-        assert!(tokens.contains_key(&OwnToken::Agent) && damage.is_some());
+        assert!(tokens.contains_key(&AgentTokenKind::Agent) && damage.is_some());
     }
 
     proptest! {

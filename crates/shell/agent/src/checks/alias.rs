@@ -1,8 +1,8 @@
 //! Alias checks, which mirror the health of another local service.
 
-use model::{CheckStatus, HealthCheck, agent::RowId};
+use model::{CheckStatus, HealthCheck, agent::ScopedId};
 
-use super::{Outcome, bounded};
+use super::{Outcome, truncate_output};
 
 /// Maximum output size, in bytes. Matches the default of other checks.
 const MAX_OUTPUT: usize = 4096;
@@ -11,8 +11,8 @@ const MAX_OUTPUT: usize = 4096;
 /// Considers the target's checks and node-level checks, except `alias` itself. An empty `target` ID
 /// selects only the node.
 pub fn alias_outcome<'a>(
-    alias: &RowId,
-    target: &RowId,
+    alias: &ScopedId,
+    target: &ScopedId,
     node: &str,
     target_exists: bool,
     checks: impl IntoIterator<Item = &'a HealthCheck>,
@@ -20,17 +20,18 @@ pub fn alias_outcome<'a>(
     if !target.id.is_empty() && !target_exists {
         return Outcome::critical(format!("Service {target} could not be found on node {node}"));
     }
-    let concerns = |check: &&HealthCheck| {
-        let of_node = check.service_id.is_empty();
-        RowId::of_check(check) != *alias && (of_node || RowId::of_service_of(check) == *target)
+    let is_relevant = |check: &&HealthCheck| {
+        let node_level = check.service_id.is_empty();
+        ScopedId::from_check(check) != *alias
+            && (node_level || ScopedId::from_check_service(check) == *target)
     };
     let mut outcome = Outcome::passing("No checks found.");
-    for check in checks.into_iter().filter(concerns) {
+    for check in checks.into_iter().filter(is_relevant) {
         let status = CheckStatus::parse(&check.status).unwrap_or(CheckStatus::Critical);
         if status > outcome.status {
             let output = format!("Aliased check \"{}\" failing: {}", check.name, check.output);
             // Without a limit, an alias cycle would grow the output indefinitely.
-            let output = bounded(output, MAX_OUTPUT);
+            let output = truncate_output(output, MAX_OUTPUT);
             outcome = Outcome { status: status.min(CheckStatus::Critical), output };
         } else if outcome.status == CheckStatus::Passing {
             outcome = Outcome::passing("All checks passing.");
@@ -43,8 +44,8 @@ pub fn alias_outcome<'a>(
 mod tests {
     use super::*;
 
-    fn me() -> RowId {
-        RowId::plain("me")
+    fn alias_id() -> ScopedId {
+        ScopedId::in_default_namespace("me")
     }
 
     fn check(id: &str, service: &str, status: &str) -> HealthCheck {
@@ -57,44 +58,53 @@ mod tests {
 
     #[test]
     fn reports_worst_service_or_node_check() {
-        let judge =
-            |checks: &[HealthCheck]| alias_outcome(&me(), &RowId::plain("web"), "n", true, checks);
-        assert_eq!(judge(&[]), Outcome::passing("No checks found."));
-        assert_eq!(judge(&[check("a", "web", "passing")]), Outcome::passing("All checks passing."));
-        assert_eq!(judge(&[check("a", "other", "critical")]), Outcome::passing("No checks found."));
+        let evaluate = |checks: &[HealthCheck]| {
+            alias_outcome(&alias_id(), &ScopedId::in_default_namespace("web"), "n", true, checks)
+        };
+        assert_eq!(evaluate(&[]), Outcome::passing("No checks found."));
+        assert_eq!(
+            evaluate(&[check("a", "web", "passing")]),
+            Outcome::passing("All checks passing.")
+        );
+        assert_eq!(
+            evaluate(&[check("a", "other", "critical")]),
+            Outcome::passing("No checks found.")
+        );
         let two = [
             check("a", "web", "warning"),
             check("b", "", "critical"),
             check("c", "web", "critical"),
         ];
-        assert_eq!(judge(&two), Outcome::critical("Aliased check \"b\" failing: b says so"));
+        assert_eq!(evaluate(&two), Outcome::critical("Aliased check \"b\" failing: b says so"));
         let warning = [check("a", "web", "warning"), check("b", "web", "passing")];
-        assert_eq!(judge(&warning), Outcome::warning("Aliased check \"a\" failing: a says so"));
+        assert_eq!(evaluate(&warning), Outcome::warning("Aliased check \"a\" failing: a says so"));
     }
 
     #[test]
     fn ignores_own_status() {
         let checks = [check("me", "web", "critical"), check("a", "web", "passing")];
-        let outcome = alias_outcome(&me(), &RowId::plain("web"), "n", true, &checks);
+        let outcome =
+            alias_outcome(&alias_id(), &ScopedId::in_default_namespace("web"), "n", true, &checks);
         assert_eq!(outcome.status, CheckStatus::Passing);
     }
 
     #[test]
     fn ignores_other_namespaces_but_not_node_checks() {
-        let (alias, target) = (RowId::new("team", "me"), RowId::new("team", "web"));
-        let judge = |checks: &[HealthCheck]| alias_outcome(&alias, &target, "n", true, checks);
+        let (alias, target) = (ScopedId::new("team", "me"), ScopedId::new("team", "web"));
+        let evaluate = |checks: &[HealthCheck]| alias_outcome(&alias, &target, "n", true, checks);
         let other = check("a", "web", "critical");
-        assert_eq!(judge(&[other]), Outcome::passing("No checks found."));
-        let of_node = check("me", "", "critical");
-        assert_eq!(judge(&[of_node]).status, CheckStatus::Critical);
+        assert_eq!(evaluate(&[other]), Outcome::passing("No checks found."));
+        let node_level = check("me", "", "critical");
+        assert_eq!(evaluate(&[node_level]).status, CheckStatus::Critical);
     }
 
     #[test]
     fn missing_service_is_critical() {
-        let outcome = alias_outcome(&me(), &RowId::plain("web"), "n", false, &[]);
+        let outcome =
+            alias_outcome(&alias_id(), &ScopedId::in_default_namespace("web"), "n", false, &[]);
         assert_eq!(outcome, Outcome::critical("Service web could not be found on node n"));
         assert_eq!(
-            alias_outcome(&me(), &RowId::plain(""), "n", false, &[]).status,
+            alias_outcome(&alias_id(), &ScopedId::in_default_namespace(""), "n", false, &[]).status,
             CheckStatus::Passing
         );
     }

@@ -9,16 +9,16 @@ use tokio::{
 };
 use tokio_rustls::{TlsConnector, client::TlsStream};
 
-use super::tls::{self, TlsChoice};
+use super::tls::{self, TlsOptions};
 
 /// Connects to `host:port`. An empty host means `localhost`.
 pub(super) async fn dial(address: &str) -> Result<TcpStream, String> {
-    let stream = connector::connect(&*with_host(address)).await;
+    let stream = connector::connect(&*with_default_host(address)).await;
     stream.map_err(|error| format!("dial tcp {address}: {}", connect_error(&error)))
 }
 
 /// Substitutes `localhost` for an empty host in `host:port`.
-pub(super) fn with_host(address: &str) -> Cow<'_, str> {
+pub(super) fn with_default_host(address: &str) -> Cow<'_, str> {
     match address.strip_prefix(':') {
         Some(port) => format!("localhost:{port}").into(),
         None => address.into(),
@@ -26,26 +26,26 @@ pub(super) fn with_host(address: &str) -> Cow<'_, str> {
 }
 
 /// Performs the client-side TLS handshake on a connection to `address`.
-pub(super) async fn shake_hands<S: AsyncRead + AsyncWrite + Unpin>(
+pub(super) async fn tls_handshake<S: AsyncRead + AsyncWrite + Unpin>(
     stream: S,
     address: &str,
-    choice: &TlsChoice,
+    options: &TlsOptions,
     alpn: &[&[u8]],
 ) -> Result<TlsStream<S>, String> {
-    let mut config = tls::client_config(choice.skip_verify)?;
+    let mut config = tls::client_config(options.skip_verify)?;
     config.alpn_protocols = alpn.iter().map(|protocol| protocol.to_vec()).collect();
-    let name = choice.server_name.as_deref().unwrap_or_else(|| host_of(address)).to_owned();
+    let name = options.server_name.as_deref().unwrap_or_else(|| host_part(address)).to_owned();
     let server = ServerName::try_from(name.clone())
         .map_err(|_| format!("\"{name}\" is not a valid TLS server name"))?;
     let connector = TlsConnector::from(std::sync::Arc::new(config));
     let stream = connector.connect(server, stream).await;
-    stream.map_err(|error| format!("TLS handshake with {address}: {}", refusal(&error)))
+    stream.map_err(|error| format!("TLS handshake with {address}: {}", handshake_error(&error)))
 }
 
 const UNKNOWN_AUTHORITY: &str = "invalid peer certificate: signed by unknown authority; add its CA to those of this machine, or set tls_skip_verify";
 
 /// Describes a handshake failure, unwrapping rustls's opaque certificate errors.
-fn refusal(error: &io::Error) -> String {
+fn handshake_error(error: &io::Error) -> String {
     use rustls::{
         CertificateError::{Other, UnknownIssuer},
         Error::InvalidCertificate,
@@ -62,7 +62,7 @@ fn refusal(error: &io::Error) -> String {
     }
 }
 
-fn host_of(address: &str) -> &str {
+fn host_part(address: &str) -> &str {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     match host.strip_prefix('[').and_then(|host| host.strip_suffix(']')) {
         Some(v6) => v6,
@@ -98,7 +98,7 @@ mod tests {
         for (address, host) in
             [("a:1", "a"), ("[::1]:80", "::1"), (":80", "localhost"), ("10.0.0.1:8", "10.0.0.1")]
         {
-            assert_eq!(host_of(address), host);
+            assert_eq!(host_part(address), host);
         }
     }
 

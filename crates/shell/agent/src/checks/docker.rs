@@ -18,15 +18,15 @@ use tokio::{
 use super::{
     Outcome,
     dial::{dial, reason},
-    output::Tail,
-    route::Line,
+    output::TailBuffer,
+    route::HttpStream,
     url::COMPONENT,
 };
 
 /// Default Docker endpoint, overridden by `DOCKER_HOST`.
 const SOCKET: &str = "unix:///var/run/docker.sock";
 /// Maximum size of a Docker API response, in bytes.
-const MAX_ANSWER: usize = 64 * 1024;
+const MAX_RESPONSE_BYTES: usize = 64 * 1024;
 
 /// A command and the container to run it in.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,9 +47,9 @@ enum Engine {
 }
 
 impl Engine {
-    fn of_environment() -> Result<Self, String> {
-        let named = env::var("DOCKER_HOST").ok().filter(|named| !named.is_empty());
-        Self::parse(named.as_deref().unwrap_or(SOCKET))
+    fn from_env() -> Result<Self, String> {
+        let host = env::var("DOCKER_HOST").ok().filter(|host| !host.is_empty());
+        Self::parse(host.as_deref().unwrap_or(SOCKET))
     }
 
     fn parse(text: &str) -> Result<Self, String> {
@@ -62,11 +62,13 @@ impl Engine {
         }
     }
 
-    async fn open(self) -> io::Result<Line> {
+    async fn open(self) -> io::Result<HttpStream> {
         match self {
-            Self::Tcp(address) => dial(&address).await.map(Line::new).map_err(io::Error::other),
+            Self::Tcp(address) => {
+                dial(&address).await.map(HttpStream::new).map_err(io::Error::other)
+            }
             Self::Socket(path) => {
-                UnixStream::connect(&path).await.map(Line::new).map_err(|error| {
+                UnixStream::connect(&path).await.map(HttpStream::new).map_err(|error| {
                     io::Error::other(format!("dial unix {}: {}", path.display(), reason(&error)))
                 })
             }
@@ -76,8 +78,8 @@ impl Engine {
 
 impl DockerProbe {
     /// Returns the reason why Docker checks cannot run on this host, if any.
-    pub(super) fn obstacle() -> Option<String> {
-        match Engine::of_environment() {
+    pub(super) fn unavailable_reason() -> Option<String> {
+        match Engine::from_env() {
             Ok(Engine::Socket(path)) if !path.exists() => {
                 Some(format!("there is no Docker engine at {}", path.display()))
             }
@@ -88,14 +90,14 @@ impl DockerProbe {
 
     /// Runs the command until it exits or `timeout` elapses.
     pub(super) async fn run(&self, timeout: Duration) -> Outcome {
-        match Engine::of_environment() {
+        match Engine::from_env() {
             Ok(engine) => self.run_at(engine, timeout).await,
             Err(error) => Outcome::critical(error),
         }
     }
 
     async fn run_at(&self, engine: Engine, timeout: Duration) -> Outcome {
-        let mut tail = Tail::new(self.max_output);
+        let mut tail = TailBuffer::new(self.max_output);
         let deadline = Instant::now() + timeout;
         match timeout_at(deadline, self.exchange(&engine, &mut tail)).await {
             Ok(Ok(0)) => Outcome::passing(tail.report()),
@@ -107,12 +109,12 @@ impl DockerProbe {
     }
 
     /// Creates and starts an exec instance, then returns its exit code.
-    async fn exchange(&self, engine: &Engine, output: &mut Tail) -> Result<i64, String> {
+    async fn exchange(&self, engine: &Engine, output: &mut TailBuffer) -> Result<i64, String> {
         let container = &self.container;
-        let wanted = json!({"AttachStdout": true, "AttachStderr": true, "Cmd": self.args});
-        let path = format!("/containers/{}/exec", escaped(container));
-        let mut answer = Tail::new(MAX_ANSWER);
-        match ask(engine, Method::POST, &path, Some(wanted), &mut answer).await? {
+        let exec_config = json!({"AttachStdout": true, "AttachStderr": true, "Cmd": self.args});
+        let path = format!("/containers/{}/exec", escape_segment(container));
+        let mut response = TailBuffer::new(MAX_RESPONSE_BYTES);
+        match send_request(engine, Method::POST, &path, Some(exec_config), &mut response).await? {
             StatusCode::CREATED => {}
             StatusCode::NOT_FOUND => {
                 return Err(format!("create exec failed for unknown container {container}"));
@@ -122,35 +124,36 @@ impl DockerProbe {
                     "create exec failed since container {container} is paused or stopped"
                 ));
             }
-            status => return Err(refusal("create", container, status, &answer)),
+            status => return Err(exec_error("create", container, status, &response)),
         }
-        let created: Value = serde_json::from_str(&answer.text()).unwrap_or_default();
-        let id = created.get("Id").and_then(Value::as_str).map(escaped);
-        let id = id.ok_or_else(|| refusal("create", container, StatusCode::CREATED, &answer))?;
-        let mut stream = Frames { output, header: Vec::new(), left: 0 };
+        let created: Value = serde_json::from_str(&response.text()).unwrap_or_default();
+        let id = created.get("Id").and_then(Value::as_str).map(escape_segment);
+        let id =
+            id.ok_or_else(|| exec_error("create", container, StatusCode::CREATED, &response))?;
+        let mut stream = Frames { output, header: Vec::new(), remaining: 0 };
         let start = json!({"Detach": false, "Tty": false});
         let path = format!("/exec/{id}/start");
-        match ask(engine, Method::POST, &path, Some(start), &mut stream).await? {
+        match send_request(engine, Method::POST, &path, Some(start), &mut stream).await? {
             StatusCode::OK => {}
-            status => return Err(refusal("start", container, status, &answer)),
+            status => return Err(exec_error("start", container, status, &response)),
         }
-        let mut answer = Tail::new(MAX_ANSWER);
+        let mut response = TailBuffer::new(MAX_RESPONSE_BYTES);
         let path = format!("/exec/{id}/json");
-        let status = ask(engine, Method::GET, &path, None, &mut answer).await?;
-        let ended: Value = serde_json::from_str(&answer.text()).unwrap_or_default();
-        let code = ended.get("ExitCode").and_then(Value::as_i64);
-        code.ok_or_else(|| refusal("inspect", container, status, &answer))
+        let status = send_request(engine, Method::GET, &path, None, &mut response).await?;
+        let inspected: Value = serde_json::from_str(&response.text()).unwrap_or_default();
+        let code = inspected.get("ExitCode").and_then(Value::as_i64);
+        code.ok_or_else(|| exec_error("inspect", container, status, &response))
     }
 }
 
-fn refusal(step: &str, container: &str, status: StatusCode, answer: &Tail) -> String {
-    let answer = answer.text();
-    let (status, answer) = (status.as_u16(), answer.trim());
-    format!("{step} exec failed for container {container} with status {status}: {answer}")
+fn exec_error(step: &str, container: &str, status: StatusCode, response: &TailBuffer) -> String {
+    let response = response.text();
+    let (status, response) = (status.as_u16(), response.trim());
+    format!("{step} exec failed for container {container} with status {status}: {response}")
 }
 
 /// Percent-encodes a path segment.
-fn escaped(name: &str) -> String {
+fn escape_segment(name: &str) -> String {
     utf8_percent_encode(name, COMPONENT).to_string()
 }
 
@@ -159,14 +162,14 @@ trait Sink {
     fn push(&mut self, bytes: &[u8]);
 }
 
-impl Sink for Tail {
+impl Sink for TailBuffer {
     fn push(&mut self, bytes: &[u8]) {
         Self::push(self, bytes);
     }
 }
 
 /// Sends one request on a new connection.
-async fn ask(
+async fn send_request(
     engine: &Engine,
     method: Method,
     path: &str,
@@ -200,29 +203,29 @@ async fn ask(
 /// Decoder for Docker's multiplexed stdout/stderr stream. Each frame has an 8-byte header whose
 /// last four bytes are the payload length.
 struct Frames<'t> {
-    output: &'t mut Tail,
+    output: &'t mut TailBuffer,
     header: Vec<u8>,
     /// Bytes remaining in the current frame.
-    left: usize,
+    remaining: usize,
 }
 
 impl Sink for Frames<'_> {
     fn push(&mut self, mut bytes: &[u8]) {
         while !bytes.is_empty() {
-            if self.left == 0 {
+            if self.remaining == 0 {
                 let missing = 8_usize.saturating_sub(self.header.len()).min(bytes.len());
                 let (header, rest) = bytes.split_at(missing);
                 self.header.extend_from_slice(header);
                 bytes = rest;
                 if let [_, _, _, _, a, b, c, d] = *self.header {
-                    self.left = u32::from_be_bytes([a, b, c, d]) as usize;
+                    self.remaining = u32::from_be_bytes([a, b, c, d]) as usize;
                     self.header.clear();
                 }
                 continue;
             }
-            let (piece, rest) = bytes.split_at(self.left.min(bytes.len()));
-            self.output.push(piece);
-            self.left -= piece.len();
+            let (payload, rest) = bytes.split_at(self.remaining.min(bytes.len()));
+            self.output.push(payload);
+            self.remaining -= payload.len();
             bytes = rest;
         }
     }
@@ -231,7 +234,7 @@ impl Sink for Frames<'_> {
 #[cfg(test)]
 mod tests {
     use model::CheckStatus;
-    use product_tests::poll::PATIENCE;
+    use product_tests::poll::WAIT_TIMEOUT;
     use tokio::{
         io::{AsyncReadExt, AsyncWriteExt},
         net::TcpListener,
@@ -241,30 +244,30 @@ mod tests {
 
     /// Runs a probe against a mock engine that reports exit code `code`. Also returns the request
     /// lines.
-    async fn run(first: &str, code: i64) -> (Outcome, Vec<String>) {
+    async fn run(create_status: &str, code: i64) -> (Outcome, Vec<String>) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
-        let answer = |status: &str, body: &[u8]| {
+        let response = |status: &str, body: &[u8]| {
             let length = body.len();
             let head = format!("HTTP/1.1 {status}\r\nContent-Length: {length}\r\n\r\n");
             [head.as_bytes(), body].concat()
         };
         let output = b"\x01\0\0\0\0\0\0\x04out\n\x02\0\0\0\0\0\0\x04err\n";
-        let answers = [
-            answer(first, br#"{"Id": "e1"}"#),
-            answer("200 OK", output),
-            answer("200 OK", format!("{{\"ExitCode\": {code}}}").as_bytes()),
+        let responses = [
+            response(create_status, br#"{"Id": "e1"}"#),
+            response("200 OK", output),
+            response("200 OK", format!("{{\"ExitCode\": {code}}}").as_bytes()),
         ];
         let serving = async {
             let mut requests = Vec::new();
-            for answer in answers {
+            for response in responses {
                 let (mut stream, _) = listener.accept().await.unwrap();
                 let mut request = [0; 4096];
                 let count = stream.read(&mut request).await.unwrap();
                 let text = String::from_utf8_lossy(&request[..count]).into_owned();
                 requests.push(text.lines().next().unwrap().to_owned());
-                stream.write_all(&answer).await.unwrap();
-                if !first.starts_with("201") {
+                stream.write_all(&response).await.unwrap();
+                if !create_status.starts_with("201") {
                     break;
                 }
             }
@@ -272,7 +275,7 @@ mod tests {
         };
         let args = vec!["check".into(), "-a".into()];
         let probe = DockerProbe { container: "web/1".into(), args, max_output: 100 };
-        tokio::join!(probe.run_at(Engine::Tcp(address), PATIENCE), serving)
+        tokio::join!(probe.run_at(Engine::Tcp(address), WAIT_TIMEOUT), serving)
     }
 
     #[tokio::test]

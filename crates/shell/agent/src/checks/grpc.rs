@@ -14,15 +14,15 @@ use tonic_prost::ProstCodec;
 
 use super::{
     Outcome,
-    dial::{dial, shake_hands},
-    tls::TlsChoice,
+    dial::{dial, tls_handshake},
+    tls::TlsOptions,
 };
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GrpcProbe {
     /// `host:port[/service]`. Without a service, the server's overall health is checked.
     pub(super) target: Str,
-    pub(super) tls: Option<TlsChoice>,
+    pub(super) tls: Option<TlsOptions>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -50,13 +50,13 @@ impl GrpcProbe {
     /// Runs one health check on a new connection.
     pub(super) async fn run(&self, timeout: Duration) -> Outcome {
         let target = &self.target;
-        match tokio::time::timeout(timeout, self.ask()).await {
+        match tokio::time::timeout(timeout, self.check_health()).await {
             Ok(Ok(ServingStatus::Serving)) => {
                 Outcome::passing(format!("gRPC check {target}: success"))
             }
             Ok(Ok(status)) => {
-                let word = word(status);
-                Outcome::critical(format!("gRPC {target} serving status: {word}"))
+                let status_name = status_name(status);
+                Outcome::critical(format!("gRPC {target} serving status: {status_name}"))
             }
             Ok(Err(status)) => Outcome::critical(error_text(status.code(), status.message())),
             Err(_) => {
@@ -66,7 +66,7 @@ impl GrpcProbe {
         }
     }
 
-    async fn ask(&self) -> Result<ServingStatus, Status> {
+    async fn check_health(&self) -> Result<ServingStatus, Status> {
         let (server, service) = self.target.split_once('/').unwrap_or((&self.target, ""));
         let mut client = Grpc::new(self.connect(server).await?);
         client.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
@@ -88,7 +88,7 @@ impl GrpcProbe {
         let channel = match &self.tls {
             None => endpoint.connect_with_connector(once(stream)).await,
             Some(tls) => {
-                let stream = shake_hands(stream, server, tls, &[b"h2"]).await;
+                let stream = tls_handshake(stream, server, tls, &[b"h2"]).await;
                 let stream = stream.map_err(Status::unavailable)?;
                 endpoint.connect_with_connector(once(stream)).await
             }
@@ -97,7 +97,7 @@ impl GrpcProbe {
     }
 }
 
-const fn word(status: ServingStatus) -> &'static str {
+const fn status_name(status: ServingStatus) -> &'static str {
     match status {
         ServingStatus::Unknown => "UNKNOWN",
         ServingStatus::Serving => "SERVING",
@@ -115,7 +115,7 @@ mod tests {
     use std::convert::Infallible;
 
     use model::CheckStatus;
-    use product_tests::{poll::PATIENCE, ports};
+    use product_tests::{poll::WAIT_TIMEOUT, ports};
     use tokio::net::TcpListener;
     use tonic::{body::Body, server::UnaryService};
 
@@ -153,8 +153,8 @@ mod tests {
                     |request: http::Request<hyper::body::Incoming>| async move {
                         assert_eq!(request.uri().path(), "/grpc.health.v1.Health/Check");
                         let mut grpc = tonic::server::Grpc::new(ProstCodec::default());
-                        let answer = grpc.unary(Health, request.map(Body::new)).await;
-                        Ok::<_, Infallible>(answer)
+                        let response = grpc.unary(Health, request.map(Body::new)).await;
+                        Ok::<_, Infallible>(response)
                     },
                 );
                 tokio::spawn(
@@ -167,7 +167,7 @@ mod tests {
     }
 
     async fn run(target: String) -> Outcome {
-        GrpcProbe { target: target.into(), tls: None }.run(PATIENCE).await
+        GrpcProbe { target: target.into(), tls: None }.run(WAIT_TIMEOUT).await
     }
 
     #[tokio::test]
@@ -183,7 +183,7 @@ mod tests {
 
     #[tokio::test]
     async fn unreachable_target_is_critical() {
-        let address = format!("127.0.0.1:{}", ports::one());
+        let address = format!("127.0.0.1:{}", ports::free_port());
         let expected = format!(
             "rpc error: code = Unavailable desc = dial tcp {address}: connect: connection refused"
         );

@@ -8,8 +8,8 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::{
     Outcome,
-    dial::{dial, shake_hands},
-    tls::TlsChoice,
+    dial::{dial, tls_handshake},
+    tls::TlsOptions,
 };
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,7 +17,7 @@ pub struct H2PingProbe {
     /// `host:port`.
     pub(super) address: Str,
     /// TLS settings; `None` for cleartext HTTP/2.
-    pub(super) tls: Option<TlsChoice>,
+    pub(super) tls: Option<TlsOptions>,
 }
 
 impl H2PingProbe {
@@ -36,7 +36,7 @@ impl H2PingProbe {
         match &self.tls {
             None => ping(stream).await,
             Some(tls) => {
-                let stream = shake_hands(stream, &self.address, tls, &[b"h2"]).await;
+                let stream = tls_handshake(stream, &self.address, tls, &[b"h2"]).await;
                 ping(stream.map_err(failed)?).await
             }
         }
@@ -47,9 +47,10 @@ async fn ping(stream: impl AsyncRead + AsyncWrite + Unpin) -> Result<(), String>
     let failed = |error: h2::Error| format!("HTTP2 ping failed: {error}");
     // Dropping the request handle would close the connection.
     let (_requests, mut connection) = client::handshake(stream).await.map_err(failed)?;
-    let mut pings = connection.ping_pong().ok_or("HTTP2 ping failed: the ping handle is already in use")?;
+    let mut pings =
+        connection.ping_pong().ok_or("HTTP2 ping failed: the ping handle is already in use")?;
     tokio::select! {
-        answer = pings.ping(Ping::opaque()) => answer.map(drop).map_err(failed),
+        response = pings.ping(Ping::opaque()) => response.map(drop).map_err(failed),
         ended = &mut connection => match ended {
             Err(error) => Err(failed(error)),
             Ok(()) => Err("HTTP2 ping failed: the connection was closed".to_owned()),
@@ -60,13 +61,13 @@ async fn ping(stream: impl AsyncRead + AsyncWrite + Unpin) -> Result<(), String>
 #[cfg(test)]
 mod tests {
     use model::CheckStatus;
-    use product_tests::poll::PATIENCE;
+    use product_tests::poll::WAIT_TIMEOUT;
     use tokio::{io::AsyncWriteExt, net::TcpListener};
 
     use super::*;
 
     async fn run(address: String) -> Outcome {
-        H2PingProbe { address: address.into(), tls: None }.run(PATIENCE).await
+        H2PingProbe { address: address.into(), tls: None }.run(WAIT_TIMEOUT).await
     }
 
     #[tokio::test]

@@ -21,15 +21,15 @@ use tokio::time::{Instant, timeout_at};
 use super::{
     Outcome,
     dial::reason,
-    output::Tail,
+    output::TailBuffer,
     redirect,
     route::Route,
-    tls::TlsChoice,
+    tls::TlsOptions,
     url::{self, basic_credentials, host_only, without_password},
 };
 
 /// Maximum number of response body bytes to read.
-const MAX_READ: u64 = 1024 * 1024;
+const MAX_BODY_BYTES: u64 = 1024 * 1024;
 /// Maximum number of response headers. Go limits only their total size.
 const MAX_HEADERS: usize = 1_000;
 const USER_AGENT: &str = "Consul Health Check";
@@ -45,7 +45,7 @@ pub struct HttpProbe {
     pub(super) header: Secret<BTreeMap<String, Vec<String>>>,
     pub(super) body: Secret<String>,
     pub(super) follow_redirects: bool,
-    pub(super) tls: TlsChoice,
+    pub(super) tls: TlsOptions,
     /// Maximum output size, in bytes.
     pub(super) max_output: usize,
 }
@@ -61,7 +61,11 @@ pub(super) struct Attempt {
 impl HttpProbe {
     /// Builds the request for an HTTP watch handler. At most `max_output` bytes of the response are
     /// retained.
-    pub(crate) fn telling(handler: &HttpHandler, body: String, max_output: usize) -> Self {
+    pub(crate) fn for_watch_handler(
+        handler: &HttpHandler,
+        body: String,
+        max_output: usize,
+    ) -> Self {
         Self {
             url: handler.url.expose().as_str().into(),
             has_secret_url: true,
@@ -69,7 +73,7 @@ impl HttpProbe {
             header: handler.header.clone(),
             body: Secret::new(body),
             follow_redirects: true,
-            tls: TlsChoice { skip_verify: handler.skip_verify, server_name: None },
+            tls: TlsOptions { skip_verify: handler.skip_verify, server_name: None },
             max_output,
         }
     }
@@ -77,13 +81,13 @@ impl HttpProbe {
     /// Sends the request and maps the response to an outcome.
     pub(crate) async fn run(&self, timeout: Duration) -> Outcome {
         let method = if self.method.is_empty() { "GET" } else { &self.method };
-        let shown = match self.has_secret_url {
+        let display_url = match self.has_secret_url {
             true => host_only(&self.url),
             false => without_password(&self.url),
         };
         let failed = |error: String| {
             let (first, rest) = method.split_at(method.ceil_char_boundary(1));
-            Outcome::critical(format!("{first}{} \"{shown}\": {error}", rest.to_lowercase()))
+            Outcome::critical(format!("{first}{} \"{display_url}\": {error}", rest.to_lowercase()))
         };
         let deadline = Instant::now() + timeout;
         let response = match timeout_at(deadline, self.exchange(method, proxy::from_env())).await {
@@ -92,8 +96,8 @@ impl HttpProbe {
             Err(_) => return failed(format!("no answer within {timeout:?}")),
         };
         let status = response.status();
-        let text = format!("HTTP {method} {shown}: {} Output: ", status_text(&response));
-        let mut tail = Tail::new(self.max_output.saturating_sub(text.len()));
+        let text = format!("HTTP {method} {display_url}: {} Output: ", status_text(&response));
+        let mut tail = TailBuffer::new(self.max_output.saturating_sub(text.len()));
         // Only the status matters, so a truncated or slow body is ignored.
         let _ = timeout_at(deadline, read_body(response, &mut tail)).await;
         let output = text + &tail.text();
@@ -161,13 +165,13 @@ impl Attempt {
     /// Sends the request on a new connection, so that a broken idle connection cannot fail a check.
     pub(super) async fn send(
         &self,
-        tls: &TlsChoice,
+        tls: &TlsOptions,
         proxies: &Matcher,
     ) -> Result<Response<Incoming>, String> {
         let mut request = Request::new(Full::new(self.body.clone()));
         *request.method_mut() = self.method.clone();
         *request.headers_mut() = self.headers.clone();
-        *request.uri_mut() = addressed(&self.uri, self.headers.get(header::HOST));
+        *request.uri_mut() = request_uri(&self.uri, self.headers.get(header::HOST));
         let route = Route::new(&self.uri, tls, proxies)?;
         if let Some(credentials) = route.credentials() {
             request.headers_mut().insert(header::PROXY_AUTHORIZATION, credentials.clone());
@@ -187,21 +191,21 @@ impl Attempt {
 
 /// Returns the request URI with the `Host` header as its authority, because HTTP/2 carries the host
 /// there.
-fn addressed(uri: &Uri, host: Option<&HeaderValue>) -> Uri {
+fn request_uri(uri: &Uri, host: Option<&HeaderValue>) -> Uri {
     let host = host.and_then(|host| host.to_str().ok()?.parse::<Authority>().ok());
-    let own = || uri.authority()?.as_str().rsplit('@').next()?.parse().ok();
+    let uri_authority = || uri.authority()?.as_str().rsplit('@').next()?.parse().ok();
     let mut parts = uri.clone().into_parts();
-    parts.authority = host.or_else(own);
+    parts.authority = host.or_else(uri_authority);
     Uri::from_parts(parts).unwrap_or_else(|_| uri.clone())
 }
 
-async fn read_body(response: Response<Incoming>, tail: &mut Tail) {
+async fn read_body(response: Response<Incoming>, tail: &mut TailBuffer) {
     let mut body = response.into_body();
     while let Some(Ok(frame)) = body.frame().await {
         if let Some(data) = frame.data_ref() {
             tail.push(data);
         }
-        if tail.total() > MAX_READ {
+        if tail.total() > MAX_BODY_BYTES {
             return;
         }
     }
@@ -210,9 +214,9 @@ async fn read_body(response: Response<Incoming>, tail: &mut Tail) {
 /// Formats the status, such as `200 OK`, preserving a custom reason phrase.
 fn status_text(response: &Response<Incoming>) -> String {
     let status = response.status();
-    let own = response.extensions().get::<hyper::ext::ReasonPhrase>();
-    let phrase = match own {
-        Some(own) => String::from_utf8_lossy(own.as_bytes()).into_owned(),
+    let custom_phrase = response.extensions().get::<hyper::ext::ReasonPhrase>();
+    let phrase = match custom_phrase {
+        Some(custom_phrase) => String::from_utf8_lossy(custom_phrase.as_bytes()).into_owned(),
         None => status.canonical_reason().unwrap_or_default().to_owned(),
     };
     format!("{} {phrase}", status.as_u16())

@@ -16,15 +16,15 @@ use crate::system::open_files;
 /// `argv[0]` that selects launcher mode. Not a user-facing command.
 pub const LAUNCHER: &str = "consul: check";
 /// Path of the running binary, valid even if its file was replaced.
-const OWN: &str = "/proc/self/exe";
+const SELF_EXE: &str = "/proc/self/exe";
 /// Exit code when the program cannot be started: critical.
-const FAILED: i32 = 2;
+const EXEC_FAILED_CODE: i32 = 2;
 
 /// Builds a command that runs `program` with the original open-file limit.
 pub(super) fn command(program: &str) -> Command {
-    match open_files::found() {
-        Some(limit) if Path::new(OWN).exists() => {
-            let mut command = Command::new(OWN);
+    match open_files::original_limit() {
+        Some(limit) if Path::new(SELF_EXE).exists() => {
+            let mut command = Command::new(SELF_EXE);
             command.arg0(LAUNCHER).arg(limit.to_string()).arg(program);
             command
         }
@@ -35,12 +35,12 @@ pub(super) fn command(program: &str) -> Command {
 /// Sets the open-file limit and execs the program. `arguments` are the limit, the program and its
 /// arguments. Returns an exit code only if `exec` fails.
 pub fn launch(mut arguments: impl Iterator<Item = OsString>) -> i32 {
-    open_files::limit(arguments.next().and_then(|limit| limit.to_str()?.parse().ok()));
+    open_files::set_limit(arguments.next().and_then(|limit| limit.to_str()?.parse().ok()));
     let program = arguments.next().unwrap_or_default();
     let started: Result<Infallible, _> =
         Err(std::process::Command::new(&program).args(arguments).exec());
     let Err(error) = started;
     let program = program.to_string_lossy();
     let _ = write!(std::io::stdout(), "cannot run \"{program}\": {}", reason(&error));
-    FAILED
+    EXEC_FAILED_CODE
 }

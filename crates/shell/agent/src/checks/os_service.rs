@@ -14,26 +14,28 @@ pub struct OsServiceProbe {
 
 impl OsServiceProbe {
     /// Returns the reason why OS service checks cannot run on this host, if any.
-    pub(super) fn obstacle() -> Option<String> {
+    pub(super) fn unavailable_reason() -> Option<String> {
         // The test that sd_booted(3) documents.
-        let runs = Path::new("/run/systemd/system").is_dir();
-        (!runs).then(|| "os_service checks require systemd, which this machine does not run".to_owned())
+        let has_systemd = Path::new("/run/systemd/system").is_dir();
+        (!has_systemd).then(|| {
+            "os_service checks require systemd, which this machine does not run".to_owned()
+        })
     }
 
     /// Queries systemd for the unit's state.
     pub(super) async fn run(&self, timeout: Duration) -> Outcome {
-        if let Some(obstacle) = Self::obstacle() {
-            return Outcome::critical(obstacle);
+        if let Some(reason) = Self::unavailable_reason() {
+            return Outcome::critical(reason);
         }
         let args = ["systemctl", "is-active", "--", &self.name].map(Str::from).to_vec();
-        judge(&self.name, ScriptProbe { args, max_output: 256 }.run(timeout).await)
+        map_unit_state(&self.name, ScriptProbe { args, max_output: 256 }.run(timeout).await)
     }
 }
 
 /// Maps the result of `systemctl is-active` to an outcome.
-fn judge(name: &str, said: Outcome) -> Outcome {
-    let state = said.output.trim();
-    match (said.status, state) {
+fn map_unit_state(name: &str, result: Outcome) -> Outcome {
+    let state = result.output.trim();
+    match (result.status, state) {
         (CheckStatus::Passing, _) => Outcome::passing(format!("Service \"{name}\" is healthy")),
         (_, "activating" | "deactivating" | "reloading" | "maintenance") => {
             Outcome::warning(format!("Service \"{name}\" is {state}"))
@@ -41,7 +43,7 @@ fn judge(name: &str, said: Outcome) -> Outcome {
         (_, "inactive" | "failed" | "unknown") => {
             Outcome::critical(format!("Service \"{name}\" is {state}"))
         }
-        _ => Outcome::critical(said.output),
+        _ => Outcome::critical(result.output),
     }
 }
 
@@ -51,14 +53,14 @@ mod tests {
 
     #[test]
     fn maps_unit_state_to_outcome() {
-        let judged = |said| judge("web", said);
+        let map = |result| map_unit_state("web", result);
         let healthy = Outcome::passing("Service \"web\" is healthy");
-        assert_eq!(judged(Outcome::passing("active\n")), healthy);
+        assert_eq!(map(Outcome::passing("active\n")), healthy);
         let starting = Outcome::warning("Service \"web\" is activating");
-        assert_eq!(judged(Outcome::critical("activating\n")), starting);
+        assert_eq!(map(Outcome::critical("activating\n")), starting);
         let failed = Outcome::critical("Service \"web\" is failed");
-        assert_eq!(judged(Outcome::critical("failed\n")), failed);
-        let nobody = Outcome::warning("Failed to connect to bus");
-        assert_eq!(judged(nobody).status, CheckStatus::Critical);
+        assert_eq!(map(Outcome::critical("failed\n")), failed);
+        let bus_error = Outcome::warning("Failed to connect to bus");
+        assert_eq!(map(bus_error).status, CheckStatus::Critical);
     }
 }

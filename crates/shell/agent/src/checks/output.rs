@@ -4,24 +4,24 @@ use std::collections::VecDeque;
 
 /// Ring buffer that retains the last bytes of a stream and counts its total length.
 #[derive(Debug)]
-pub(crate) struct Tail {
+pub(crate) struct TailBuffer {
     limit: usize,
-    kept: VecDeque<u8>,
+    buffer: VecDeque<u8>,
     total: u64,
 }
 
-impl Tail {
+impl TailBuffer {
     /// Keeps the last `limit` bytes.
     pub(crate) fn new(limit: usize) -> Self {
-        Self { limit, kept: VecDeque::new(), total: 0 }
+        Self { limit, buffer: VecDeque::new(), total: 0 }
     }
 
     pub(crate) fn push(&mut self, bytes: &[u8]) {
         self.total = self.total.saturating_add(bytes.len() as u64);
         let bytes = &bytes[bytes.len().saturating_sub(self.limit)..];
-        let excess = (self.kept.len() + bytes.len()).saturating_sub(self.limit);
-        self.kept.drain(..excess);
-        self.kept.extend(bytes);
+        let excess = (self.buffer.len() + bytes.len()).saturating_sub(self.limit);
+        self.buffer.drain(..excess);
+        self.buffer.extend(bytes);
     }
 
     /// Returns the total number of bytes pushed.
@@ -31,15 +31,15 @@ impl Tail {
 
     /// Returns the retained bytes as lossy UTF-8.
     pub(crate) fn text(&self) -> String {
-        let (front, back) = self.kept.as_slices();
+        let (front, back) = self.buffer.as_slices();
         String::from_utf8_lossy(&[front, back].concat()).into_owned()
     }
 
     /// Returns the retained text, preceded by a notice if it was truncated.
     pub(crate) fn report(&self) -> String {
-        let kept = self.kept.len();
-        if self.total > kept as u64 {
-            format!("Captured {kept} of {} bytes\n...\n{}", self.total, self.text())
+        let captured = self.buffer.len();
+        if self.total > captured as u64 {
+            format!("Captured {captured} of {} bytes\n...\n{}", self.total, self.text())
         } else {
             self.text()
         }
@@ -47,17 +47,17 @@ impl Tail {
 }
 
 /// Truncates `text` to at most `limit` bytes at a character boundary.
-pub fn bounded(text: String, limit: usize) -> String {
+pub fn truncate_output(text: String, limit: usize) -> String {
     if text.len() <= limit { text } else { text[..text.floor_char_boundary(limit)].to_owned() }
 }
 
 /// Truncates a TTL update's output to `limit` bytes and appends a notice if it was longer.
-pub fn bounded_ttl(text: &str, limit: usize) -> String {
+pub fn truncate_ttl_output(text: &str, limit: usize) -> String {
     if text.len() <= limit {
         return text.to_owned();
     }
-    let kept = &text[..text.floor_char_boundary(limit)];
-    format!("{kept} ... (captured {limit} of {} bytes)", text.len())
+    let prefix = &text[..text.floor_char_boundary(limit)];
+    format!("{prefix} ... (captured {limit} of {} bytes)", text.len())
 }
 
 #[cfg(test)]
@@ -68,7 +68,7 @@ mod tests {
 
     #[test]
     fn retains_tail_of_long_stream() {
-        let mut tail = Tail::new(4);
+        let mut tail = TailBuffer::new(4);
         tail.push(b"abc");
         assert_eq!(tail.report(), "abc");
         tail.push(b"def");
@@ -79,15 +79,15 @@ mod tests {
 
     #[test]
     fn truncates_ttl_output_with_notice() {
-        assert_eq!(bounded_ttl("abcdef", 4), "abcd ... (captured 4 of 6 bytes)");
-        assert_eq!(bounded_ttl("abcd", 4), "abcd");
-        assert_eq!(bounded("aä".to_owned(), 2), "a");
+        assert_eq!(truncate_ttl_output("abcdef", 4), "abcd ... (captured 4 of 6 bytes)");
+        assert_eq!(truncate_ttl_output("abcd", 4), "abcd");
+        assert_eq!(truncate_output("aä".to_owned(), 2), "a");
     }
 
     proptest! {
         #[test]
         fn tail_is_suffix_of_input(chunks in prop::collection::vec(".{0,9}", 0..9), limit in 0..20usize) {
-            let mut tail = Tail::new(limit);
+            let mut tail = TailBuffer::new(limit);
             chunks.iter().for_each(|chunk| tail.push(chunk.as_bytes()));
             let all = chunks.concat().into_bytes();
             let end = &all[all.len().saturating_sub(limit)..];

@@ -8,7 +8,7 @@ use syntax::duration::GoDuration;
 use super::{
     Outcome, Thresholds, docker::DockerProbe, grpc::GrpcProbe, h2ping::H2PingProbe,
     http::HttpProbe, os_service::OsServiceProbe, script::ScriptProbe, tcp::TcpProbe,
-    tls::TlsChoice, udp::UdpProbe, url,
+    tls::TlsOptions, udp::UdpProbe, url,
 };
 
 /// Minimum interval between runs.
@@ -50,9 +50,9 @@ const SIDECAR_RETRY: Duration = Duration::from_millis(500);
 impl Plan {
     /// Builds the plan for a definition, or returns `None` for kinds without a probe (TTL, alias).
     /// Output is limited to `max_output` bytes or the definition's lower limit.
-    pub fn of(definition: &CheckDefinition, max_output: usize) -> Option<Self> {
+    pub fn from_definition(definition: &CheckDefinition, max_output: usize) -> Option<Self> {
         let max_output = output_limit(definition, max_output);
-        let tls = TlsChoice {
+        let tls = TlsOptions {
             skip_verify: definition.tls_skip_verify,
             server_name: (!definition.tls_server_name.is_empty())
                 .then(|| definition.tls_server_name.clone()),
@@ -122,11 +122,11 @@ impl Plan {
     }
 
     /// Returns the reason why the check can never pass on this host, if any.
-    pub(super) fn obstacle(&self) -> Option<String> {
+    pub(super) fn unavailable_reason(&self) -> Option<String> {
         match &self.probe {
             Probe::Http(probe) => url::parse(&probe.url).err(),
-            Probe::Docker(_) => DockerProbe::obstacle(),
-            Probe::OsService(_) => OsServiceProbe::obstacle(),
+            Probe::Docker(_) => DockerProbe::unavailable_reason(),
+            Probe::OsService(_) => OsServiceProbe::unavailable_reason(),
             Probe::Tcp(_)
             | Probe::Grpc(_)
             | Probe::Script(_)
@@ -140,7 +140,7 @@ impl Plan {
 /// definition's.
 pub(crate) fn output_limit(definition: &CheckDefinition, agent_limit: usize) -> usize {
     match usize::try_from(definition.output_max_size) {
-        Ok(own @ 1..) => own.min(agent_limit),
+        Ok(check_limit @ 1..) => check_limit.min(agent_limit),
         _ => agent_limit,
     }
 }
@@ -157,7 +157,7 @@ mod tests {
     use super::*;
 
     fn plan(json: Value) -> Option<Plan> {
-        Plan::of(&CheckDefinition::decode(&json).unwrap(), 4096)
+        Plan::from_definition(&CheckDefinition::decode(&json).unwrap(), 4096)
     }
 
     #[test]
@@ -167,19 +167,19 @@ mod tests {
         assert_eq!(times(json!({"TCP": "a:1", "Interval": "1ms"})), (seconds(1), seconds(10)));
         let script = json!({"Args": ["true"], "Interval": "5s"});
         assert_eq!(times(script), (seconds(5), seconds(30)));
-        let given = json!({"HTTP": "http://a", "Interval": "5s", "Timeout": "3s"});
-        assert_eq!(times(given), (seconds(5), seconds(3)));
+        let explicit = json!({"HTTP": "http://a", "Interval": "5s", "Timeout": "3s"});
+        assert_eq!(times(explicit), (seconds(5), seconds(3)));
         let negative = json!({"HTTP": "http://a", "Interval": "5s", "Timeout": "-3s"});
         assert_eq!(times(negative), (seconds(5), seconds(10)));
     }
 
     #[test]
     fn detects_unrunnable_checks_up_front() {
-        let obstacle = |json| plan(json).unwrap().obstacle();
-        let http = |url: &str| obstacle(json!({"HTTP": url, "Interval": "5s"}));
+        let unavailable_reason = |json| plan(json).unwrap().unavailable_reason();
+        let http = |url: &str| unavailable_reason(json!({"HTTP": url, "Interval": "5s"}));
         assert!(http("127.0.0.1:9/health").unwrap().contains("http://127.0.0.1:9/health"));
         assert_eq!(http("http://127.0.0.1:9/health"), None);
-        assert_eq!(obstacle(json!({"UDP": "127.0.0.1:9", "Interval": "5s"})), None);
+        assert_eq!(unavailable_reason(json!({"UDP": "127.0.0.1:9", "Interval": "5s"})), None);
     }
 
     #[test]

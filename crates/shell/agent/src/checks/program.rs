@@ -17,22 +17,22 @@ pub(crate) struct Program {
     /// Merged stdout and stderr of the process and its children.
     pub(crate) output: pipe::Receiver,
     /// Guard that kills the process group on drop.
-    pub(crate) group: Group,
+    pub(crate) group: ProcessGroup,
 }
 
 /// The process group of a running program. Dropping it kills the group, so that neither a timeout
 /// nor the removal of the check leaves a process behind.
-pub(crate) struct Group(Option<Pid>);
+pub(crate) struct ProcessGroup(Option<Pid>);
 
-impl Group {
+impl ProcessGroup {
     /// Disables the kill on drop. Call this once the process has exited, because its PID may be
     /// reused.
-    pub(crate) const fn has_ended(&mut self) {
+    pub(crate) const fn disarm(&mut self) {
         self.0 = None;
     }
 }
 
-impl Drop for Group {
+impl Drop for ProcessGroup {
     fn drop(&mut self) {
         if let Some(group) = self.0 {
             // An error means that the group has already exited.
@@ -49,10 +49,10 @@ impl Program {
         })
     }
 
-    /// Like [`Self::start`], but calls `equip` first to set stdin and extra environment variables.
+    /// Like [`Self::start`], but calls `configure` first to set stdin and extra environment variables.
     pub(crate) fn start_with(
         args: &[Str],
-        equip: impl FnOnce(&mut Command),
+        configure: impl FnOnce(&mut Command),
     ) -> Result<Self, String> {
         let describe = |error: std::io::Error| reason(&error);
         let (program, args) = args.split_first().ok_or_else(|| "no program".to_owned())?;
@@ -64,12 +64,12 @@ impl Program {
             .stderr(writer)
             .process_group(0)
             .kill_on_drop(true);
-        equip(&mut command);
+        configure(&mut command);
         let child = command.spawn().map_err(describe)?;
         // `command` holds the write end, which must be closed for the reader to see EOF.
         drop(command);
         let output = pipe::Receiver::from_owned_fd(reader.into()).map_err(describe)?;
-        let group = Group(child.id().and_then(|id| Pid::from_raw(id.cast_signed())));
+        let group = ProcessGroup(child.id().and_then(|id| Pid::from_raw(id.cast_signed())));
         Ok(Self { child, output, group })
     }
 }

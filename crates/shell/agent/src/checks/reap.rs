@@ -11,8 +11,8 @@ pub const MIN_REAP_AFTER: Duration = Duration::from_secs(60);
 /// Returns how long a check may stay critical before its service is deregistered; `None` if
 /// unlimited.
 pub fn reap_after(definition: &CheckDefinition) -> Option<Duration> {
-    let typed = definition.deregister_critical_service_after.to_std()?;
-    (!typed.is_zero()).then(|| typed.max(MIN_REAP_AFTER))
+    let configured = definition.deregister_critical_service_after.to_std()?;
+    (!configured.is_zero()).then(|| configured.max(MIN_REAP_AFTER))
 }
 
 /// Returns `true` if more than `after` has elapsed since the check became critical at `since`.

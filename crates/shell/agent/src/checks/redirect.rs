@@ -30,9 +30,9 @@ pub(super) fn drop_credentials(headers: &mut HeaderMap, from: &Uri, to: &Uri) {
         headers.remove(header::HOST);
     }
     let [from, to] = [from, to].map(|uri| uri.host().unwrap_or_default().to_ascii_lowercase());
-    let is_below =
+    let is_same_domain =
         to.strip_suffix(&from).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'));
-    if !is_below {
+    if !is_same_domain {
         for name in [header::AUTHORIZATION, header::COOKIE, header::WWW_AUTHENTICATE] {
             headers.remove(name);
         }
@@ -57,10 +57,10 @@ pub fn resolve(base: &Uri, location: &str) -> Option<Uri> {
     };
     let path = match path {
         "" => base.path().to_owned(),
-        absolute if absolute.starts_with('/') => without_dots(absolute),
+        absolute if absolute.starts_with('/') => remove_dot_segments(absolute),
         relative => {
             let folder = base.path().rsplit_once('/').map_or("", |(folder, _)| folder);
-            without_dots(&format!("{folder}/{relative}"))
+            remove_dot_segments(&format!("{folder}/{relative}"))
         }
     };
     let mut parts = base.clone().into_parts();
@@ -68,19 +68,19 @@ pub fn resolve(base: &Uri, location: &str) -> Option<Uri> {
     Uri::from_parts(parts).ok()
 }
 
-fn without_dots(path: &str) -> String {
-    let mut kept: Vec<&str> = Vec::new();
+fn remove_dot_segments(path: &str) -> String {
+    let mut segments: Vec<&str> = Vec::new();
     for segment in path.split('/').skip(1) {
         match segment {
             "." => {}
             ".." => {
-                kept.pop();
+                segments.pop();
             }
-            other => kept.push(other),
+            other => segments.push(other),
         }
     }
     let folder = path.ends_with("/.") || path.ends_with("/..");
-    format!("/{}{}", kept.join("/"), if folder && !kept.is_empty() { "/" } else { "" })
+    format!("/{}{}", segments.join("/"), if folder && !segments.is_empty() { "/" } else { "" })
 }
 
 #[cfg(test)]
@@ -122,13 +122,21 @@ mod tests {
     #[test]
     fn drops_credentials_on_cross_host_redirect() {
         let headers = HeaderMap::from_iter([(header::AUTHORIZATION, "x".parse().unwrap())]);
-        let kept = |to: &str| {
+        let keeps_credentials = |to: &str| {
             let mut headers = headers.clone();
             drop_credentials(&mut headers, &Uri::from_static("http://a/"), &to.parse().unwrap());
             !headers.is_empty()
         };
-        assert!(kept("http://a/b") && kept("https://a:81/") && kept("http://x.A/"));
-        assert!(!kept("http://b/") && !kept("http://ba/") && !kept("http://a.b/"));
+        assert!(
+            keeps_credentials("http://a/b")
+                && keeps_credentials("https://a:81/")
+                && keeps_credentials("http://x.A/")
+        );
+        assert!(
+            !keeps_credentials("http://b/")
+                && !keeps_credentials("http://ba/")
+                && !keeps_credentials("http://a.b/")
+        );
     }
 
     proptest! {

@@ -22,8 +22,8 @@ use tokio::{
 };
 
 use super::{
-    dial::{dial, shake_hands},
-    tls::TlsChoice,
+    dial::{dial, tls_handshake},
+    tls::TlsOptions,
 };
 
 /// Protocols offered through ALPN.
@@ -35,7 +35,7 @@ pub(super) struct Route {
     target: Uri,
     /// `host:port` of the server.
     address: String,
-    tls: Option<TlsChoice>,
+    tls: Option<TlsOptions>,
     proxy: Option<Intercept>,
 }
 
@@ -44,16 +44,19 @@ impl Route {
     ///
     /// # Errors
     /// Fails if the URL has no host or the proxy's scheme is not `http`.
-    pub(super) fn new(uri: &Uri, tls: &TlsChoice, proxies: &Matcher) -> Result<Self, String> {
+    pub(super) fn new(uri: &Uri, tls: &TlsOptions, proxies: &Matcher) -> Result<Self, String> {
         let tls = (uri.scheme_str() == Some("https")).then(|| tls.clone());
         let proxy = proxy::for_target(uri, proxies);
         if let Some(other) = proxy.as_ref().filter(|proxy| proxy.uri().scheme_str() != Some("http"))
         {
             let scheme = other.uri().scheme_str().unwrap_or_default();
-            return Err(format!("unsupported proxy scheme {scheme}:// in the environment; use http://"));
+            return Err(format!(
+                "unsupported proxy scheme {scheme}:// in the environment; use http://"
+            ));
         }
         let default = if tls.is_some() { 443 } else { 80 };
-        let address = address_of(uri, default).ok_or_else(|| "the URL has no host".to_owned())?;
+        let address =
+            host_and_port(uri, default).ok_or_else(|| "the URL has no host".to_owned())?;
         Ok(Self { target: uri.clone(), address, tls, proxy })
     }
 
@@ -63,30 +66,31 @@ impl Route {
     }
 
     /// Connects, tunneling and negotiating TLS as needed.
-    pub(super) async fn open(self) -> io::Result<Line> {
+    pub(super) async fn open(self) -> io::Result<HttpStream> {
         let stream = self.connect().await.map_err(io::Error::other)?;
         let Some(tls) = &self.tls else {
-            return Ok(Line { is_proxied: self.proxy.is_some(), ..Line::new(stream) });
+            return Ok(HttpStream { is_proxied: self.proxy.is_some(), ..HttpStream::new(stream) });
         };
-        let shaken = shake_hands(stream, &self.address, tls, ALPN).await;
-        let stream = shaken.map_err(io::Error::other)?;
+        let handshake = tls_handshake(stream, &self.address, tls, ALPN).await;
+        let stream = handshake.map_err(io::Error::other)?;
         let is_http2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
-        Ok(Line { is_http2, ..Line::new(stream) })
+        Ok(HttpStream { is_http2, ..HttpStream::new(stream) })
     }
 
     async fn connect(&self) -> Result<TcpStream, String> {
         let Some(proxy) = &self.proxy else { return dial(&self.address).await };
-        let at = address_of(proxy.uri(), 80).ok_or_else(|| "the proxy has no host".to_owned())?;
-        let stream = dial(&at).await.map_err(|error| format!("proxy: {error}"))?;
+        let proxy_address =
+            host_and_port(proxy.uri(), 80).ok_or_else(|| "the proxy has no host".to_owned())?;
+        let stream = dial(&proxy_address).await.map_err(|error| format!("proxy: {error}"))?;
         if self.tls.is_none() {
             return Ok(stream);
         }
         let tunnel = proxy::tunnel(stream, proxy, &self.target).await;
-        tunnel.map_err(|error| format!("proxy {at}: {error}"))
+        tunnel.map_err(|error| format!("proxy {proxy_address}: {error}"))
     }
 }
 
-fn address_of(uri: &Uri, default_port: u16) -> Option<String> {
+fn host_and_port(uri: &Uri, default_port: u16) -> Option<String> {
     let host = uri.host().filter(|host| !host.is_empty())?;
     Some(format!("{host}:{}", uri.port_u16().unwrap_or(default_port)))
 }
@@ -96,27 +100,27 @@ pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
 /// An open connection.
-pub(super) struct Line {
+pub(super) struct HttpStream {
     stream: TokioIo<Box<dyn Stream>>,
     /// `true` if requests go to a proxy, which requires absolute-form URLs.
     is_proxied: bool,
     is_http2: bool,
 }
 
-impl Line {
+impl HttpStream {
     pub(super) fn new(stream: impl Stream + 'static) -> Self {
         Self { stream: TokioIo::new(Box::new(stream)), is_proxied: false, is_http2: false }
     }
 }
 
-impl Connection for Line {
+impl Connection for HttpStream {
     fn connected(&self) -> Connected {
         let connected = Connected::new().proxy(self.is_proxied);
         if self.is_http2 { connected.negotiated_h2() } else { connected }
     }
 }
 
-impl Read for Line {
+impl Read for HttpStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -126,7 +130,7 @@ impl Read for Line {
     }
 }
 
-impl Write for Line {
+impl Write for HttpStream {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,

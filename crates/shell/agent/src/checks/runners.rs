@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use model::{CheckStatus, agent::RowId};
+use model::{CheckStatus, agent::ScopedId};
 use parking_lot::Mutex;
 use tokio::time::sleep;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -11,7 +11,7 @@ use super::{Outcome, Plan, Streak};
 
 /// Maximum delay before a check's first run. Staggers checks without delaying a new service for
 /// minutes.
-const LONGEST_FIRST_WAIT: Duration = Duration::from_secs(10);
+const MAX_INITIAL_DELAY: Duration = Duration::from_secs(10);
 
 /// Distinguishes a runner from earlier ones with the same check ID, whose results may arrive late.
 pub type Generation = u64;
@@ -19,7 +19,7 @@ pub type Generation = u64;
 /// Receives the results of checks.
 pub trait Sink: Send + Sync + 'static {
     /// Reports a result of check `id`, with thresholds already applied.
-    fn report(&self, id: &RowId, generation: Generation, outcome: Outcome);
+    fn report(&self, id: &ScopedId, generation: Generation, outcome: Outcome);
 }
 
 /// All runners of an agent.
@@ -27,28 +27,28 @@ pub trait Sink: Send + Sync + 'static {
 pub struct Runners {
     tasks: TaskTracker,
     stop: CancellationToken,
-    running: Mutex<BTreeMap<RowId, CancellationToken>>,
+    running: Mutex<BTreeMap<ScopedId, CancellationToken>>,
 }
 
 impl Runners {
     /// Runs `plan` until [`Self::stop`], replacing any runner with the same `id`. The first run is
     /// staggered by a random fraction of the interval, at most ten seconds. Requires a Tokio
     /// runtime.
-    pub fn start(&self, id: &RowId, generation: Generation, plan: Plan, sink: Arc<dyn Sink>) {
-        if let Some(obstacle) = plan.obstacle() {
-            tracing::warn!(check = %id, "this check cannot pass: {obstacle}");
+    pub fn start(&self, id: &ScopedId, generation: Generation, plan: Plan, sink: Arc<dyn Sink>) {
+        if let Some(reason) = plan.unavailable_reason() {
+            tracing::warn!(check = %id, "this check cannot pass: {reason}");
         }
         let stop = self.stop.child_token();
-        self.put(id, Some(stop.clone()));
+        self.replace_token(id, Some(stop.clone()));
         let id = id.clone();
         self.tasks.spawn(stop.run_until_cancelled_owned(async move {
-            repeat(&id, generation, &plan, &*sink).await;
+            run_periodically(&id, generation, &plan, &*sink).await;
         }));
     }
 
     /// Stops the runner for `id`, if any.
-    pub fn stop(&self, id: &RowId) {
-        self.put(id, None);
+    pub fn stop(&self, id: &ScopedId) {
+        self.replace_token(id, None);
     }
 
     /// Stops and joins all runners. No runner starts afterwards.
@@ -63,33 +63,35 @@ impl Runners {
         self.tasks.len()
     }
 
-    fn put(&self, id: &RowId, token: Option<CancellationToken>) {
+    fn replace_token(&self, id: &ScopedId, token: Option<CancellationToken>) {
         let mut running = self.running.lock();
-        let earlier = match token {
+        let previous = match token {
             Some(token) => running.insert(id.clone(), token),
             None => running.remove(id),
         };
-        if let Some(earlier) = earlier {
-            earlier.cancel();
+        if let Some(previous) = previous {
+            previous.cancel();
         }
     }
 }
 
-async fn repeat(id: &RowId, generation: Generation, plan: &Plan, sink: &dyn Sink) {
+async fn run_periodically(id: &ScopedId, generation: Generation, plan: &Plan, sink: &dyn Sink) {
     let mut streak = Streak::new(plan.thresholds);
-    sleep(part_of(plan.interval_after_failure.min(LONGEST_FIRST_WAIT))).await;
+    sleep(random_stagger(plan.interval_after_failure.min(MAX_INITIAL_DELAY))).await;
     loop {
-        let Outcome { status: found, output } = plan.run().await;
-        match streak.judge(found) {
+        let Outcome { status: probe_status, output } = plan.run().await;
+        match streak.record(probe_status) {
             Some(status) => sink.report(id, generation, Outcome { status, output }),
-            None => tracing::debug!(check = %id, %found, "result has not reached its threshold"),
+            None => {
+                tracing::debug!(check = %id, %probe_status, "result has not reached its threshold")
+            }
         }
-        let has_passed = found == CheckStatus::Passing;
+        let has_passed = probe_status == CheckStatus::Passing;
         sleep(if has_passed { plan.interval } else { plan.interval_after_failure }).await;
     }
 }
 
-fn part_of(interval: Duration) -> Duration {
+fn random_stagger(interval: Duration) -> Duration {
     interval.mul_f64(rand::random::<f64>())
 }
 
@@ -101,20 +103,20 @@ mod tests {
 
     use super::*;
 
-    struct Channel(mpsc::Sender<(RowId, Generation, CheckStatus)>);
+    struct Channel(mpsc::Sender<(ScopedId, Generation, CheckStatus)>);
 
     impl Sink for Channel {
-        fn report(&self, id: &RowId, generation: Generation, outcome: Outcome) {
+        fn report(&self, id: &ScopedId, generation: Generation, outcome: Outcome) {
             let _ = self.0.try_send((id.clone(), generation, outcome.status));
         }
     }
 
     fn plan(json: &Value) -> Plan {
-        Plan::of(&CheckDefinition::decode(json).unwrap(), 100).unwrap()
+        Plan::from_definition(&CheckDefinition::decode(json).unwrap(), 100).unwrap()
     }
 
     /// Returns a check that fails without I/O, so that it runs on virtual time.
-    fn hopeless() -> Value {
+    fn failing_check() -> Value {
         json!({"HTTP": "no URL", "Interval": "10s"})
     }
 
@@ -123,9 +125,9 @@ mod tests {
         let (sender, mut results) = mpsc::channel(64);
         let runners = Runners::default();
         let sink = Arc::new(Channel(sender));
-        let id = RowId::plain("c");
+        let id = ScopedId::in_default_namespace("c");
         let start = Instant::now();
-        runners.start(&id, 7, plan(&hopeless()), sink);
+        runners.start(&id, 7, plan(&failing_check()), sink);
         let expected = (id.clone(), 7, CheckStatus::Critical);
         assert_eq!(results.recv().await, Some(expected.clone()));
         let first = Instant::now();
@@ -142,10 +144,15 @@ mod tests {
     async fn retries_failing_sidecar_twice_per_second() {
         let (sender, mut results) = mpsc::channel(64);
         let runners = Runners::default();
-        let mut check = hopeless();
+        let mut check = failing_check();
         check["Name"] = json!(model::agent::SIDECAR_LISTENING);
         let start = Instant::now();
-        runners.start(&RowId::plain("c"), 1, plan(&check), Arc::new(Channel(sender)));
+        runners.start(
+            &ScopedId::in_default_namespace("c"),
+            1,
+            plan(&check),
+            Arc::new(Channel(sender)),
+        );
         for _ in 0..5 {
             assert_eq!(results.recv().await.unwrap().2, CheckStatus::Critical);
         }
@@ -158,8 +165,13 @@ mod tests {
         let (sender, mut results) = mpsc::channel(64);
         let runners = Runners::default();
         let sink: Arc<dyn Sink> = Arc::new(Channel(sender));
-        runners.start(&RowId::plain("c"), 1, plan(&hopeless()), Arc::clone(&sink));
-        runners.start(&RowId::plain("c"), 2, plan(&hopeless()), sink);
+        runners.start(
+            &ScopedId::in_default_namespace("c"),
+            1,
+            plan(&failing_check()),
+            Arc::clone(&sink),
+        );
+        runners.start(&ScopedId::in_default_namespace("c"), 2, plan(&failing_check()), sink);
         for _ in 0..5 {
             assert_eq!(results.recv().await.unwrap().1, 2);
         }
@@ -172,7 +184,12 @@ mod tests {
         let runners = Runners::default();
         let sink: Arc<dyn Sink> = Arc::new(Channel(sender));
         for id in ["a", "b", "c"] {
-            runners.start(&RowId::plain(id), 1, plan(&hopeless()), Arc::clone(&sink));
+            runners.start(
+                &ScopedId::in_default_namespace(id),
+                1,
+                plan(&failing_check()),
+                Arc::clone(&sink),
+            );
         }
         drop(sink);
         assert_eq!(runners.count(), 3);
@@ -185,7 +202,12 @@ mod tests {
         let (sender, mut results) = mpsc::channel(64);
         let runners = Runners::default();
         runners.drain().await;
-        runners.start(&RowId::plain("c"), 1, plan(&hopeless()), Arc::new(Channel(sender)));
+        runners.start(
+            &ScopedId::in_default_namespace("c"),
+            1,
+            plan(&failing_check()),
+            Arc::new(Channel(sender)),
+        );
         assert_eq!(results.recv().await, None);
     }
 }

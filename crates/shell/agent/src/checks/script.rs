@@ -11,7 +11,7 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-use super::{Outcome, output::Tail, program::Program};
+use super::{Outcome, output::TailBuffer, program::Program};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScriptProbe {
@@ -32,7 +32,7 @@ impl ScriptProbe {
                 return Outcome::critical(format!("cannot run \"{program}\": {error}"));
             }
         };
-        let mut tail = Tail::new(self.max_output);
+        let mut tail = TailBuffer::new(self.max_output);
         let Ok(exit) = timeout_at(deadline, finish(&mut child, &mut output, &mut tail)).await
         else {
             drop(group);
@@ -40,7 +40,7 @@ impl ScriptProbe {
             let _ = child.wait().await;
             return timed_out(timeout, &tail);
         };
-        group.has_ended();
+        group.disarm();
         let text = tail.report();
         match exit {
             Some(0) => Outcome::passing(text),
@@ -51,7 +51,11 @@ impl ScriptProbe {
 }
 
 /// Reads until the pipe is closed and the program has ended. Returns its exit code.
-async fn finish(child: &mut Child, output: &mut pipe::Receiver, tail: &mut Tail) -> Option<i32> {
+async fn finish(
+    child: &mut Child,
+    output: &mut pipe::Receiver,
+    tail: &mut TailBuffer,
+) -> Option<i32> {
     let mut buffer = [0; 4096];
     while let Ok(count @ 1..) = output.read(&mut buffer).await {
         tail.push(&buffer[..count]);
@@ -59,7 +63,7 @@ async fn finish(child: &mut Child, output: &mut pipe::Receiver, tail: &mut Tail)
     child.wait().await.ok()?.code()
 }
 
-fn timed_out(timeout: Duration, tail: &Tail) -> Outcome {
+fn timed_out(timeout: Duration, tail: &TailBuffer) -> Outcome {
     let mut text = format!("Timed out ({}) running check", GoDuration::from_std(timeout));
     let report = tail.report();
     if !report.is_empty() {
@@ -72,7 +76,7 @@ fn timed_out(timeout: Duration, tail: &Tail) -> Outcome {
 #[cfg(test)]
 mod tests {
     use model::CheckStatus;
-    use product_tests::poll::PATIENCE;
+    use product_tests::poll::WAIT_TIMEOUT;
 
     use super::*;
 
@@ -83,24 +87,28 @@ mod tests {
 
     #[tokio::test]
     async fn maps_exit_code_to_status() {
-        assert_eq!(run("echo out; echo err >&2", PATIENCE).await, Outcome::passing("out\nerr\n"));
-        assert_eq!(run("exit 1", PATIENCE).await, Outcome::warning(""));
-        assert_eq!(run("echo bad; exit 2", PATIENCE).await, Outcome::critical("bad\n"));
-        assert_eq!(run("kill -9 $$", PATIENCE).await.status, CheckStatus::Critical);
+        assert_eq!(
+            run("echo out; echo err >&2", WAIT_TIMEOUT).await,
+            Outcome::passing("out\nerr\n")
+        );
+        assert_eq!(run("exit 1", WAIT_TIMEOUT).await, Outcome::warning(""));
+        assert_eq!(run("echo bad; exit 2", WAIT_TIMEOUT).await, Outcome::critical("bad\n"));
+        assert_eq!(run("kill -9 $$", WAIT_TIMEOUT).await.status, CheckStatus::Critical);
     }
 
     #[tokio::test]
     async fn a_missing_program_is_critical() {
         let probe = ScriptProbe { args: vec!["/no/such/program".into()], max_output: 10 };
         let expected = "cannot run \"/no/such/program\": no such file or directory";
-        assert_eq!(probe.run(PATIENCE).await, Outcome::critical(expected));
+        assert_eq!(probe.run(WAIT_TIMEOUT).await, Outcome::critical(expected));
     }
 
     #[tokio::test]
     async fn a_timeout_kills_the_whole_group() {
         // The grandchild holds the pipe open until the whole group is killed.
         let run = run("echo begun; sleep 1000 & sleep 1000", Duration::from_secs(3));
-        let outcome = timeout_at(Instant::now() + PATIENCE, run).await.expect("it was not killed");
+        let outcome =
+            timeout_at(Instant::now() + WAIT_TIMEOUT, run).await.expect("it was not killed");
         let expected = "Timed out (3s) running check\n\nbegun\n";
         assert_eq!(outcome, Outcome::critical(expected));
     }
@@ -113,7 +121,7 @@ mod tests {
         let path = format!("/proc/{}/fd/{fd}", std::process::id());
         // The script reopens our pipe, which reaches EOF once the last writer has exited.
         let script = format!("exec 9>{path}; echo ready >&9; sleep 1000");
-        let task = tokio::spawn(async move { run(&script, PATIENCE).await });
+        let task = tokio::spawn(async move { run(&script, WAIT_TIMEOUT).await });
         let mut ready = [0; 6];
         reader.read_exact(&mut ready).await.unwrap();
         drop(writer);
@@ -126,7 +134,7 @@ mod tests {
     #[tokio::test]
     async fn truncates_long_output_to_its_tail() {
         let args = vec!["sh".into(), "-c".into(), "echo 123456789".into()];
-        let outcome = ScriptProbe { args, max_output: 4 }.run(PATIENCE).await;
+        let outcome = ScriptProbe { args, max_output: 4 }.run(WAIT_TIMEOUT).await;
         assert_eq!(outcome, Outcome::passing("Captured 4 of 10 bytes\n...\n789\n"));
     }
 }

@@ -7,37 +7,37 @@ use hyper::body::Incoming;
 
 use super::{
     http::Attempt,
-    tls::TlsChoice,
+    tls::TlsOptions,
     url::{self, basic_credentials},
 };
 
 /// An outgoing HTTP request.
 #[derive(Debug)]
-pub struct Errand {
+pub struct OutboundRequest {
     pub method: Method,
-    /// See [`Self::address`].
+    /// See [`Self::parse_url`].
     pub uri: Uri,
     pub headers: HeaderMap,
     pub body: Bytes,
 }
 
-impl Errand {
+impl OutboundRequest {
     /// Parses a user-supplied URL.
     ///
     /// # Errors
     /// Returns a message that describes the problem.
-    pub fn address(text: &str) -> Result<Uri, String> {
+    pub fn parse_url(text: &str) -> Result<Uri, String> {
         url::parse(text)
     }
 
     /// Sends the request, through the environment's forward proxy if one is set. Does not follow
     /// redirects.
-    pub async fn run(self) -> Result<Response<Incoming>, String> {
+    pub async fn send(self) -> Result<Response<Incoming>, String> {
         let Self { method, uri, mut headers, body } = self;
         if let Some(credentials) = basic_credentials(&uri) {
             headers.entry(header::AUTHORIZATION).or_insert(credentials);
         }
-        let tls = TlsChoice { skip_verify: false, server_name: None };
+        let tls = TlsOptions { skip_verify: false, server_name: None };
         Attempt { method, uri, headers, body }.send(&tls, proxy::from_env()).await
     }
 }

@@ -7,8 +7,8 @@ use model::Str;
 
 use super::{
     Outcome,
-    dial::{dial, shake_hands},
-    tls::TlsChoice,
+    dial::{dial, tls_handshake},
+    tls::TlsOptions,
 };
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -16,16 +16,16 @@ pub struct TcpProbe {
     /// `host:port`.
     pub(super) address: Str,
     /// The TLS settings, if the check includes a handshake.
-    pub(super) tls: Option<TlsChoice>,
+    pub(super) tls: Option<TlsOptions>,
 }
 
 impl TcpProbe {
     /// Connects once and disconnects.
     pub(super) async fn run(&self, timeout: Duration) -> Outcome {
         let address = &self.address;
-        let what = if self.tls.is_some() { "TCP+TLS" } else { "TCP" };
+        let protocol = if self.tls.is_some() { "TCP+TLS" } else { "TCP" };
         match tokio::time::timeout(timeout, self.connect()).await {
-            Ok(Ok(())) => Outcome::passing(format!("{what} connect {address}: Success")),
+            Ok(Ok(())) => Outcome::passing(format!("{protocol} connect {address}: Success")),
             Ok(Err(error)) => Outcome::critical(error),
             Err(_) => Outcome::critical(format!("dial tcp {address}: i/o timeout")),
         }
@@ -34,7 +34,7 @@ impl TcpProbe {
     async fn connect(&self) -> Result<(), String> {
         let stream = dial(&self.address).await?;
         if let Some(tls) = &self.tls {
-            shake_hands(stream, &self.address, tls, &[]).await?;
+            tls_handshake(stream, &self.address, tls, &[]).await?;
         }
         Ok(())
     }
@@ -43,18 +43,18 @@ impl TcpProbe {
 #[cfg(test)]
 mod tests {
     use model::CheckStatus;
-    use product_tests::{poll::PATIENCE, ports};
+    use product_tests::{poll::WAIT_TIMEOUT, ports};
     use tokio::net::TcpListener;
 
     use super::*;
 
-    async fn run(address: &str, tls: Option<TlsChoice>) -> Outcome {
-        TcpProbe { address: address.into(), tls }.run(PATIENCE).await
+    async fn run(address: &str, tls: Option<TlsOptions>) -> Outcome {
+        TcpProbe { address: address.into(), tls }.run(WAIT_TIMEOUT).await
     }
 
     #[tokio::test]
     async fn an_open_port_passes_and_a_closed_one_fails() {
-        let address = format!("127.0.0.1:{}", ports::one());
+        let address = format!("127.0.0.1:{}", ports::free_port());
         let listener = TcpListener::bind(&address).await.unwrap();
         let expected = Outcome::passing(format!("TCP connect {address}: Success"));
         assert_eq!(run(&address, None).await, expected);
@@ -69,7 +69,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let server = tokio::spawn(async move { drop(listener.accept().await) });
-        let tls = Some(TlsChoice { skip_verify: true, server_name: None });
+        let tls = Some(TlsOptions { skip_verify: true, server_name: None });
         let outcome = run(&address, tls).await;
         assert_eq!(outcome.status, CheckStatus::Critical);
         assert!(outcome.output.starts_with(&format!("TLS handshake with {address}: ")));
@@ -79,7 +79,7 @@ mod tests {
     #[tokio::test]
     async fn untrusted_certificate_requires_skip_verify() {
         let address = crate::checks::test_tls::serve("").await;
-        let tls = |skip_verify| Some(TlsChoice { skip_verify, server_name: None });
+        let tls = |skip_verify| Some(TlsOptions { skip_verify, server_name: None });
         let expected = Outcome::passing(format!("TCP+TLS connect {address}: Success"));
         assert_eq!(run(&address, tls(true)).await, expected);
         assert_eq!(run(&address, tls(false)).await.status, CheckStatus::Critical);

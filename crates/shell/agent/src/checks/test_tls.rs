@@ -42,7 +42,7 @@ fn config(alpn: &[&[u8]]) -> Arc<ServerConfig> {
 pub(super) async fn serve_http2() -> (String, oneshot::Receiver<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
-    let (sender, asked) = oneshot::channel();
+    let (sender, requested_uri) = oneshot::channel();
     tokio::spawn(async move {
         let (stream, _) = listener.accept().await.unwrap();
         let stream = TlsAcceptor::from(config(&[b"h2"])).accept(stream).await.unwrap();
@@ -52,11 +52,11 @@ pub(super) async fn serve_http2() -> (String, oneshot::Receiver<String>) {
         sender.send(request.uri().to_string()).unwrap();
         while connection.accept().await.is_some() {}
     });
-    (address, asked)
+    (address, requested_uri)
 }
 
-/// Responds to every connection with `answer`. Returns the address.
-pub(super) async fn serve(answer: &'static str) -> String {
+/// Responds to every connection with `response`. Returns the address.
+pub(super) async fn serve(response: &'static str) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let acceptor = TlsAcceptor::from(config(&[]));
@@ -68,7 +68,7 @@ pub(super) async fn serve(answer: &'static str) -> String {
                 // Clients that do not trust the certificate disconnect.
                 let Ok(mut stream) = acceptor.accept(stream).await else { return };
                 let _ = stream.read(&mut [0; 4096]).await;
-                let _ = stream.write_all(answer.as_bytes()).await;
+                let _ = stream.write_all(response.as_bytes()).await;
                 let _ = stream.shutdown().await;
             });
         }

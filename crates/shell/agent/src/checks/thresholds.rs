@@ -21,7 +21,7 @@ impl From<&CheckDefinition> for Thresholds {
             success_before_passing: count(definition.success_before_passing),
             failures_before_warning: match count(definition.failures_before_warning) {
                 0 => critical,
-                given => given,
+                configured => configured,
             },
             failures_before_critical: critical,
         }
@@ -46,17 +46,17 @@ impl Streak {
     }
 
     /// Records a result. Returns the status to report, or `None` if no threshold has been reached.
-    pub fn judge(&mut self, found: CheckStatus) -> Option<CheckStatus> {
+    pub fn record(&mut self, status: CheckStatus) -> Option<CheckStatus> {
         let limits = self.thresholds;
-        if found <= CheckStatus::Warning {
+        if status <= CheckStatus::Warning {
             self.successes = self.successes.saturating_add(1);
             self.failures = 0;
-            return (self.successes >= limits.success_before_passing).then_some(found);
+            return (self.successes >= limits.success_before_passing).then_some(status);
         }
         self.failures = self.failures.saturating_add(1);
         self.successes = 0;
         if self.failures >= limits.failures_before_critical {
-            Some(found)
+            Some(status)
         } else {
             (self.failures >= limits.failures_before_warning).then_some(CheckStatus::Warning)
         }
@@ -74,7 +74,7 @@ mod tests {
             failures_before_warning: thresholds.1,
             failures_before_critical: thresholds.2,
         });
-        results.iter().map(|found| streak.judge(*found)).collect()
+        results.iter().map(|status| streak.record(*status)).collect()
     }
 
     #[test]
@@ -105,7 +105,7 @@ mod tests {
 
     #[test]
     fn warning_defaults_to_critical() {
-        let typed = CheckDefinition { failures_before_critical: 4, ..CheckDefinition::default() };
-        assert_eq!(Thresholds::from(&typed).failures_before_warning, 4);
+        let input = CheckDefinition { failures_before_critical: 4, ..CheckDefinition::default() };
+        assert_eq!(Thresholds::from(&input).failures_before_warning, 4);
     }
 }

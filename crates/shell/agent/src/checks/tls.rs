@@ -7,7 +7,7 @@ use rustls::{ClientConfig, client::Resumption, crypto::aws_lc_rs};
 
 /// The TLS settings of a check's definition.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct TlsChoice {
+pub(super) struct TlsOptions {
     /// Accept any certificate.
     pub(super) skip_verify: bool,
     /// Overrides the host name for SNI and verification.
@@ -20,8 +20,8 @@ pub(super) struct TlsChoice {
 /// Fails if the system CAs cannot be loaded.
 pub(super) fn client_config(skip_verify: bool) -> Result<ClientConfig, String> {
     // Cached, because loading the system CAs takes milliseconds.
-    static VERIFYING: OnceLock<ClientConfig> = OnceLock::new();
-    if let Some(config) = VERIFYING.get().filter(|_| !skip_verify) {
+    static VERIFYING_CONFIG: OnceLock<ClientConfig> = OnceLock::new();
+    if let Some(config) = VERIFYING_CONFIG.get().filter(|_| !skip_verify) {
         return Ok(config.clone());
     }
     let provider = Arc::new(aws_lc_rs::default_provider());
@@ -32,14 +32,14 @@ pub(super) fn client_config(skip_verify: bool) -> Result<ClientConfig, String> {
         return Ok(pki::insecure::accept_any_server(builder).with_no_client_auth());
     }
     // Also accepts a server certificate that is itself in the trust store.
-    let known = rustls_native_certs::load_native_certs();
-    let builder = pki::trust_certificates(builder, known.certs)
+    let native = rustls_native_certs::load_native_certs();
+    let builder = pki::trust_certificates(builder, native.certs)
         .map_err(|error| format!("cannot load the system certificate authorities: {error}"))?;
     let mut config = builder.with_no_client_auth();
     // Resuming a session would skip the certificate, so a check would go on passing after the
     // certificate has expired.
     config.resumption = Resumption::disabled();
-    Ok(VERIFYING.get_or_init(|| config).clone())
+    Ok(VERIFYING_CONFIG.get_or_init(|| config).clone())
 }
 
 #[cfg(test)]

@@ -12,11 +12,11 @@ use tokio::net::{UdpSocket, lookup_host};
 
 use super::{
     Outcome,
-    dial::{reason, with_host},
+    dial::{reason, with_default_host},
 };
 
 /// Time to wait for an ICMP port-unreachable error from the target host.
-const REFUSAL: Duration = Duration::from_secs(1);
+const ICMP_WAIT: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UdpProbe {
@@ -28,31 +28,34 @@ impl UdpProbe {
     /// Sends an empty datagram and waits for a response or an ICMP error.
     pub(super) async fn run(&self, timeout: Duration) -> Outcome {
         let address = &self.address;
-        let late = || Err(io::Error::new(io::ErrorKind::TimedOut, "name resolution timed out"));
-        let asked = tokio::time::timeout(timeout, self.ask()).await.unwrap_or_else(|_| late());
-        let answered = match asked {
+        let timed_out =
+            || Err(io::Error::new(io::ErrorKind::TimedOut, "name resolution timed out"));
+        let sent = tokio::time::timeout(timeout, self.send_datagram())
+            .await
+            .unwrap_or_else(|_| timed_out());
+        let result = match sent {
             Ok(socket) => {
-                let answer = async { socket.recv(&mut [0]).await };
-                let silent = tokio::time::timeout(timeout.min(REFUSAL), answer).await;
-                silent.unwrap_or(Ok(0)).map(drop)
+                let response = async { socket.recv(&mut [0]).await };
+                let received = tokio::time::timeout(timeout.min(ICMP_WAIT), response).await;
+                received.unwrap_or(Ok(0)).map(drop)
             }
             Err(error) => Err(error),
         };
-        match answered {
+        match result {
             Err(error) => Outcome::critical(format!("udp {address}: {}", reason(&error))),
             Ok(()) => Outcome::passing(format!("UDP connect {address}: Success")),
         }
     }
 
     /// Sends the datagram.
-    async fn ask(&self) -> io::Result<UdpSocket> {
-        let target = lookup_host(&*with_host(&self.address)).await?.next();
+    async fn send_datagram(&self) -> io::Result<UdpSocket> {
+        let target = lookup_host(&*with_default_host(&self.address)).await?.next();
         let target = target.ok_or_else(|| io::Error::other("no such host"))?;
-        let own: SocketAddr = match target {
+        let local_addr: SocketAddr = match target {
             SocketAddr::V4(_) => (Ipv4Addr::UNSPECIFIED, 0).into(),
             SocketAddr::V6(_) => (Ipv6Addr::UNSPECIFIED, 0).into(),
         };
-        let socket = UdpSocket::bind(own).await?;
+        let socket = UdpSocket::bind(local_addr).await?;
         socket.connect(target).await?;
         socket.send(&[]).await?;
         Ok(socket)
@@ -72,11 +75,11 @@ mod tests {
         let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
         let address = socket.local_addr().unwrap().to_string();
         let success = Outcome::passing(format!("UDP connect {address}: Success"));
-        let answering = async {
+        let responder = async {
             let (_, client) = socket.recv_from(&mut [0]).await.unwrap();
             socket.send_to(b"x", client).await.unwrap();
         };
-        assert_eq!(tokio::join!(run(&address), answering).0, success);
+        assert_eq!(tokio::join!(run(&address), responder).0, success);
         assert_eq!(run(&address).await, success);
         drop(socket);
         let refused = Outcome::critical(format!("udp {address}: connection refused"));

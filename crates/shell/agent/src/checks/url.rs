@@ -72,10 +72,10 @@ pub(super) fn without_password(url: &str) -> String {
     let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
     let port = authority.rsplit_once(':').map(|(_, port)| port);
     // If the text after the colon is not a port, it starts a password that contains a slash.
-    let cut = !authority.starts_with('[')
+    let password_has_slash = !authority.starts_with('[')
         && !authority.contains('@')
         && port.is_some_and(|port| port.parse::<u16>().is_err());
-    let at = if cut { rest } else { authority }.rfind('@').unwrap_or_default();
+    let at = if password_has_slash { rest } else { authority }.rfind('@').unwrap_or_default();
     let (user, host) = rest.split_at(at);
     match user.split_once(':') {
         Some((user, _)) => format!("{scheme}{user}:xxxxx{host}"),
@@ -99,13 +99,13 @@ mod tests {
     #[test]
     fn parses_unescaped_urls_and_rejects_bad_schemes() {
         let read = |text: &str| parse(text).map(|uri| uri.to_string());
-        for (typed, expected) in [
+        for (input, expected) in [
             ("http://a/b c?d=\"e f\"", "http://a/b%20c?d=%22e%20f%22"),
             ("https://a:1/ä", "https://a:1/%C3%A4"),
             ("http://a?x={1|2}", "http://a/?x=%7B1%7C2%7D"),
             ("http://a/%20", "http://a/%20"),
         ] {
-            assert_eq!(read(typed).as_deref(), Ok(expected));
+            assert_eq!(read(input).as_deref(), Ok(expected));
         }
         assert_eq!(
             read("127.0.0.1:9/health"),

@@ -62,8 +62,9 @@ fn versions(args: &AgentArgs, tls: &TlsConfig) -> Versions {
     let mut paths = Vec::new();
     for source in &args.sources {
         let (SourceRef::File(path) | SourceRef::Directory(path)) = source else { continue };
-        let is_read =
-            |entry: &PathBuf| Format::of(&entry.to_string_lossy(), args.config_format).is_some();
+        let is_read = |entry: &PathBuf| {
+            Format::detect(&entry.to_string_lossy(), args.config_format).is_some()
+        };
         paths.extend(entries(Path::new(path)).filter(is_read));
         paths.push(PathBuf::from(path));
     }

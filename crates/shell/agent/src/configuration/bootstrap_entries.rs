@@ -5,61 +5,62 @@ use std::time::Duration;
 
 use model::{Caller, ConfigEntry, Str, Tenancy};
 use server::{ClusterClient, RpcError};
-use state::{Accepted, Command, Refusal, query};
+use state::{Accepted, ApplyError, Command, query};
 
 /// Delay between retries.
-const RETRY: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// An entry that has yet to be written.
-struct Waiting {
+struct PendingEntry {
     kind: String,
     name: Str,
     command: Command,
     /// `true` once the missing partition has been logged.
-    is_told: bool,
+    has_warned: bool,
 }
 
 /// Writes each entry once there is a leader and its partition exists. Rejected entries are logged.
 pub(crate) async fn write(entries: Vec<ConfigEntry>, cluster: &ClusterClient) {
-    let mut waiting: Vec<Waiting> = entries.into_iter().map(Waiting::new).collect();
+    let mut pending: Vec<PendingEntry> = entries.into_iter().map(PendingEntry::new).collect();
     loop {
-        let mut left = Vec::new();
-        for mut entry in waiting {
-            if !entry.settle(cluster).await {
-                left.push(entry);
+        let mut remaining = Vec::new();
+        for mut entry in pending {
+            if !entry.try_write(cluster).await {
+                remaining.push(entry);
             }
         }
-        if left.is_empty() {
+        if remaining.is_empty() {
             return;
         }
-        waiting = left;
-        tokio::time::sleep(RETRY).await;
+        pending = remaining;
+        tokio::time::sleep(RETRY_INTERVAL).await;
     }
 }
 
-impl Waiting {
+impl PendingEntry {
     fn new(entry: ConfigEntry) -> Self {
         let (kind, name) = (entry.kind().to_owned(), entry.name().to_owned());
-        let place = entry.tenancy();
-        let (partition, namespace) = (place.partition().clone(), place.namespace().clone());
+        let entry_tenancy = entry.tenancy();
+        let (partition, namespace) =
+            (entry_tenancy.partition().clone(), entry_tenancy.namespace().clone());
         let tenancy = Tenancy { partition, namespace };
         // Index 0 means "only if there is none", so an existing entry stays as it is.
         let command = Command::ConfigPut { tenancy, entry, cas: Some(0) };
-        Self { kind, name, command, is_told: false }
+        Self { kind, name, command, has_warned: false }
     }
 
     /// Tries to write the entry. Returns `false` if it must be retried.
-    async fn settle(&mut self, cluster: &ClusterClient) -> bool {
-        let Self { kind, name, command, is_told } = self;
-        if is_there(command, cluster) {
+    async fn try_write(&mut self, cluster: &ClusterClient) -> bool {
+        let Self { kind, name, command, has_warned } = self;
+        if entry_exists(command, cluster) {
             return true;
         }
         match cluster.command(&Caller::Agent, command.clone()).await {
             Ok(Accepted::Bool(false)) => {}
             Ok(_) => tracing::info!(%kind, %name, "wrote a bootstrap config entry"),
             // This may be the agent's own partition, in which case the node is waiting for it too.
-            Err(RpcError::Rejected(Refusal::UnknownPartition(partition))) => {
-                if !std::mem::replace(is_told, true) {
+            Err(RpcError::Rejected(ApplyError::UnknownPartition(partition))) => {
+                if !std::mem::replace(has_warned, true) {
                     tracing::warn!(%kind, %name, %partition, "an entry of config_entries.bootstrap is waiting for its partition to be created");
                 }
                 return false;
@@ -76,7 +77,7 @@ impl Waiting {
 }
 
 /// Returns `true` if an entry of that kind and name exists, regardless of its content.
-fn is_there(command: &Command, cluster: &ClusterClient) -> bool {
+fn entry_exists(command: &Command, cluster: &ClusterClient) -> bool {
     let Command::ConfigPut { tenancy, entry, .. } = command else { return false };
     let (kind, name) = (entry.kind().into(), entry.name().clone());
     let query = query::ConfigEntryGet { tenancy: tenancy.clone(), kind, name };

@@ -16,10 +16,7 @@ use crate::{TlsFileError, system::interfaces};
 pub enum LoadError {
     /// A file or directory that cannot be read.
     #[error("config: failed to read {path}: {cause}")]
-    Read {
-        path: String,
-        cause: io::Error,
-    },
+    Read { path: String, cause: io::Error },
     /// A file has an unknown format or is not text.
     #[error(transparent)]
     File(#[from] FileError),
@@ -62,7 +59,7 @@ pub fn load(args: &AgentArgs) -> Result<(AgentConfig, Vec<Warning>), LoadError> 
                 read_directory(path, args.config_format, &mut files, &mut warnings)?;
             }
             SourceRef::File(path) | SourceRef::Directory(path) => {
-                let format = Format::of_file(path, args.config_format)?;
+                let format = Format::for_file(path, args.config_format)?;
                 files.push(read_file(path.clone(), format)?);
             }
             SourceRef::Hcl(_) => {}
@@ -97,7 +94,7 @@ fn read_directory(
     }
     paths.sort();
     for path in paths {
-        match Format::of_directory_entry(&path, forced) {
+        match Format::for_directory_entry(&path, forced) {
             Ok(format) => files.push(read_file(path, format)?),
             Err(warning) => warnings.push(warning),
         }
@@ -110,7 +107,7 @@ fn read_file(path: String, format: Format) -> Result<FileText, LoadError> {
         Ok(bytes) => bytes,
         Err(cause) => return Err(LoadError::Read { path, cause }),
     };
-    let text = config::text_of(&path, bytes)?;
+    let text = config::decode_file(&path, bytes)?;
     Ok(FileText { path, text, format })
 }
 

@@ -5,7 +5,7 @@ use server::SignedLeaf;
 
 /// Window over which renewals are spread after a root rotation, in nanoseconds. Short, because the
 /// old root is eventually pruned.
-const SPREAD: i64 = 30_000_000_000;
+const ROTATION_SPREAD_NANOS: i64 = 30_000_000_000;
 
 /// A service's certificate.
 #[derive(Debug)]
@@ -27,16 +27,16 @@ pub struct Leaf {
     pub(super) root_id: String,
     /// Random value from 0 to 1 that staggers renewals, so that agents do not all call the leader
     /// at once.
-    chance: f64,
+    jitter: f64,
 }
 
 impl Leaf {
-    /// Wraps a signed certificate. `earlier` is the index of the one it replaces.
+    /// Wraps a signed certificate. `previous_index` is the index of the one it replaces.
     pub(super) fn new(
         signed: SignedLeaf,
         private_key: Secret<String>,
-        earlier: u64,
-        chance: f64,
+        previous_index: u64,
+        jitter: f64,
     ) -> Self {
         Self {
             chain_pem: signed.chain_pem,
@@ -45,22 +45,23 @@ impl Leaf {
             serial_hex: signed.serial_hex,
             not_before: signed.not_before,
             not_after: signed.not_after,
-            index: signed.index.max(earlier.saturating_add(1)),
+            index: signed.index.max(previous_index.saturating_add(1)),
             root_id: signed.root_id,
-            chance,
+            jitter,
         }
     }
 
     /// Returns the renewal time: at 60 to 90 % of the lifetime, or soon after `since` if the active
     /// `root` is not the issuer. Returns `now` if the certificate is not yet valid, which means
     /// that the clock was set back.
-    pub(super) fn due(&self, root: &str, since: Timestamp, now: Timestamp) -> Timestamp {
+    pub(super) fn renew_at(&self, root: &str, since: Timestamp, now: Timestamp) -> Timestamp {
         if now < self.not_before {
             return now;
         }
-        let life = self.not_after.0.saturating_sub(self.not_before.0);
-        let by_age = self.not_before.0.saturating_add(part(life, 0.6 + 0.3 * self.chance));
-        let by_root = since.0.saturating_add(part(SPREAD, self.chance));
+        let lifetime = self.not_after.0.saturating_sub(self.not_before.0);
+        let by_age =
+            self.not_before.0.saturating_add(scale_nanos(lifetime, 0.6 + 0.3 * self.jitter));
+        let by_root = since.0.saturating_add(scale_nanos(ROTATION_SPREAD_NANOS, self.jitter));
         Timestamp(if self.root_id == root { by_age } else { by_age.min(by_root) })
     }
 }
@@ -70,8 +71,8 @@ impl Leaf {
     clippy::cast_precision_loss,
     reason = "to a second or so"
 )]
-fn part(nanos: i64, share: f64) -> i64 {
-    (nanos as f64 * share) as i64
+fn scale_nanos(nanos: i64, factor: f64) -> i64 {
+    (nanos as f64 * factor) as i64
 }
 
 #[cfg(test)]
@@ -80,7 +81,7 @@ mod tests {
 
     const HOUR: i64 = 3_600_000_000_000;
 
-    fn leaf(chance: f64) -> Leaf {
+    fn leaf(jitter: f64) -> Leaf {
         let signed = SignedLeaf {
             chain_pem: String::new(),
             uri: String::new(),
@@ -90,23 +91,23 @@ mod tests {
             not_after: Timestamp(100 * HOUR),
             index: 7,
         };
-        Leaf::new(signed, Secret::default(), 7, chance)
+        Leaf::new(signed, Secret::default(), 7, jitter)
     }
 
     #[test]
     fn renews_before_expiry_and_after_root_rotation() {
         let since = Timestamp(10 * HOUR);
-        let hours = |chance, root| (leaf(chance).due(root, since, since).0 + HOUR / 2) / HOUR;
+        let hours = |jitter, root| (leaf(jitter).renew_at(root, since, since).0 + HOUR / 2) / HOUR;
         assert_eq!((hours(0.0, "old"), hours(1.0, "old")), (60, 90));
         assert_eq!((hours(0.0, "new"), hours(1.0, "new")), (10, 10));
-        assert_eq!(leaf(1.0).due("new", since, since).0 - since.0, SPREAD);
-        assert_eq!(leaf(0.0).due("new", Timestamp(99 * HOUR), since).0 / HOUR, 60);
+        assert_eq!(leaf(1.0).renew_at("new", since, since).0 - since.0, ROTATION_SPREAD_NANOS);
+        assert_eq!(leaf(0.0).renew_at("new", Timestamp(99 * HOUR), since).0 / HOUR, 60);
     }
 
     #[test]
     fn renews_not_yet_valid_certificate_immediately() {
         let (since, now) = (Timestamp(10 * HOUR), Timestamp(-HOUR));
-        assert_eq!(leaf(0.0).due("old", since, now), now);
+        assert_eq!(leaf(0.0).renew_at("old", since, now), now);
     }
 
     #[test]

@@ -1,37 +1,37 @@
 //! Alias check propagation. An alias is updated atomically with its target, so a critical service
 //! never appears with a passing sidecar.
 
-use model::agent::RowId;
+use model::agent::ScopedId;
 
-use super::registry::{CheckEntry, Moment, Registry, alias_target};
+use super::registry::{ChangeTime, CheckEntry, Registry, alias_target};
 use crate::checks::{Outcome, alias_outcome};
 
 impl Registry {
     /// Updates the aliases that target `service`. An empty ID means the node, whose health affects
     /// every service.
-    pub(super) fn refresh_aliases(&mut self, service: &RowId, moment: Moment) {
+    pub(super) fn refresh_aliases(&mut self, service: &ScopedId, moment: ChangeTime) {
         let total: usize = self.aliases.values().map(|ids| ids.len()).sum();
         // Changes propagate along chains of aliases. A cycle might never converge, so the number of
         // steps is capped at what the longest chain could need.
         let mut budget = total.saturating_mul(total.saturating_add(1));
         let mut changed = vec![service.clone()];
         while let Some(service) = changed.pop() {
-            for alias in self.aliases_of(&service) {
+            for alias in self.aliases_targeting(&service) {
                 if budget == 0 {
                     return;
                 }
                 budget -= 1;
-                changed.extend(self.judge_alias(&alias, moment));
+                changed.extend(self.update_alias(&alias, moment));
             }
         }
     }
 
     /// Initializes a new alias from its target's health.
-    pub(super) fn refresh_alias(&mut self, id: &RowId, moment: Moment) {
-        self.judge_alias(id, moment);
+    pub(super) fn refresh_alias(&mut self, id: &ScopedId, moment: ChangeTime) {
+        self.update_alias(id, moment);
     }
 
-    fn aliases_of(&self, service: &RowId) -> Vec<RowId> {
+    fn aliases_targeting(&self, service: &ScopedId) -> Vec<ScopedId> {
         if service.id.is_empty() {
             self.aliases.values().flatten().cloned().collect()
         } else {
@@ -40,22 +40,23 @@ impl Registry {
     }
 
     /// Updates an alias. Returns the service that it belongs to, if that service's health changed.
-    fn judge_alias(&mut self, id: &RowId, moment: Moment) -> Option<RowId> {
+    fn update_alias(&mut self, id: &ScopedId, moment: ChangeTime) -> Option<ScopedId> {
         let outcome = self.alias_outcome(id, self.checks.get(id)?)?;
-        self.set_status_alone(id, outcome, moment)
+        self.set_status_without_aliases(id, outcome, moment)
     }
 
     /// Computes an alias's outcome. Returns `None` if the check is not an alias.
-    fn alias_outcome(&self, id: &RowId, entry: &CheckEntry) -> Option<Outcome> {
+    fn alias_outcome(&self, id: &ScopedId, entry: &CheckEntry) -> Option<Outcome> {
         let (node, target) = (&entry.definition.as_deref()?.alias_node, alias_target(entry)?);
         if !node.is_empty() && !node.eq_ignore_ascii_case(&self.node_name) {
             return Some(Outcome::critical(format!(
                 "cannot alias a service on another node ({node}); register the alias on that node"
             )));
         }
-        let own = self.by_service.get(&target).into_iter().flatten();
-        let of_node = self.by_service.get(&RowId::plain("")).into_iter().flatten();
-        let ids = own.filter(|_| !target.id.is_empty()).chain(of_node);
+        let service_checks = self.by_service.get(&target).into_iter().flatten();
+        let node_checks =
+            self.by_service.get(&ScopedId::in_default_namespace("")).into_iter().flatten();
+        let ids = service_checks.filter(|_| !target.id.is_empty()).chain(node_checks);
         let rows = ids.filter_map(|id| self.checks.get(id)).map(|entry| &*entry.row);
         let exists = self.services.contains_key(&target);
         Some(alias_outcome(id, &target, &self.node_name, exists, rows))

@@ -2,8 +2,8 @@
 
 use std::{collections::BTreeSet, future::Future};
 
-use model::{Str, mesh::central_config::KnownEntries};
-use state::{Command, Refusal};
+use model::{Str, mesh::central_config::CachedEntries};
+use state::{ApplyError, Command};
 
 use super::CatalogRows;
 
@@ -14,20 +14,20 @@ pub trait Catalog: Send + Sync + 'static {
     fn node_rows(&self, node: &str) -> impl Future<Output = Result<CatalogRows, String>> + Send;
 
     /// Returns the proxy-related config entries of `partitions` and their index. Blocks for a
-    /// bounded time until the index exceeds `seen`.
+    /// bounded time until the index exceeds `last_index`.
     fn central_entries(
         &self,
         partitions: &BTreeSet<Str>,
-        seen: u64,
-    ) -> impl Future<Output = Result<(u64, KnownEntries), String>> + Send;
+        last_index: u64,
+    ) -> impl Future<Output = Result<(u64, CachedEntries), String>> + Send;
 
     /// Returns `true` if the agent's partition exists and accepts registrations. As fresh as
     /// [`Self::node_rows`].
     fn has_partition(&self) -> bool;
 
     /// Applies a command. On success it is committed and visible to [`Self::node_rows`].
-    fn apply(&self, command: Command) -> impl Future<Output = Result<Written, String>> + Send;
+    fn apply(&self, command: Command) -> impl Future<Output = Result<WriteResult, String>> + Send;
 }
 
 /// Result of a command that reached the catalog: applied or rejected.
-pub type Written = Result<(), Refusal>;
+pub type WriteResult = Result<(), ApplyError>;

@@ -12,40 +12,44 @@ use model::{
 use tokio::time::sleep;
 
 use super::{
-    Catalog, Local, Wanted,
+    Catalog, DesiredState, Local,
     registry::{Registry, ServiceEntry},
 };
 
 /// Delay before retrying a failed read of the config entries.
-const PAUSE: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 impl Registry {
     /// Returns the partitions of local proxies and their upstreams, whose config entries apply.
-    fn partitions_of_proxies(&self) -> BTreeSet<Str> {
+    fn proxy_partitions(&self) -> BTreeSet<Str> {
         let is_proxy =
             |row: &&NodeService| *row.kind == *CONNECT_PROXY || GATEWAYS.contains(&&*row.kind);
         let proxies = self.services.values().map(|entry| &*entry.row).filter(is_proxy);
         let partitions = proxies.flat_map(|row| {
-            let called = row.proxy.upstreams.iter().map(|upstream| &upstream.destination_partition);
-            called.filter(|partition| !partition.is_empty()).chain([&row.partition])
+            let upstream_partitions =
+                row.proxy.upstreams.iter().map(|upstream| &upstream.destination_partition);
+            upstream_partitions.filter(|partition| !partition.is_empty()).chain([&row.partition])
         });
         partitions.cloned().collect()
     }
 
     /// Returns the instance with central config merged in.
-    pub(super) fn shown(&self, entry: &ServiceEntry) -> Arc<NodeService> {
+    pub(super) fn effective_service(&self, entry: &ServiceEntry) -> Arc<NodeService> {
         let merged = self.central.as_ref().and_then(|entries| merged(entries, &entry.row));
         merged.map_or_else(|| Arc::clone(&entry.row), Arc::new)
     }
 
     /// Returns the instance in the format of `/v1/agent/services`.
-    pub(super) fn printed(&self, entry: &ServiceEntry, datacenter: &Str) -> AgentService {
-        AgentService::new(&self.shown(entry), datacenter)
+    pub(super) fn to_agent_service(&self, entry: &ServiceEntry, datacenter: &Str) -> AgentService {
+        AgentService::new(&self.effective_service(entry), datacenter)
     }
 }
 
 /// Refreshes the central config, then returns the registry version and the desired catalog state.
-pub(super) async fn wanted(local: &Local, catalog: &impl Catalog) -> Result<(u64, Wanted), String> {
+pub(super) async fn desired_state(
+    local: &Local,
+    catalog: &impl Catalog,
+) -> Result<(u64, DesiredState), String> {
     let shared = &local.shared;
     loop {
         let partitions = partitions(local);
@@ -53,48 +57,48 @@ pub(super) async fn wanted(local: &Local, catalog: &impl Catalog) -> Result<(u64
             true => None,
             false => Some(catalog.central_entries(&partitions, 0).await?.1),
         };
-        let wanted = shared.with(|state| {
+        let desired = shared.with_registry(|state| {
             // Another proxy may have been registered during the read.
-            let is_all = !shared.settings.central_config
-                || state.partitions_of_proxies().is_subset(&partitions);
-            is_all.then(|| {
+            let is_complete =
+                !shared.settings.central_config || state.proxy_partitions().is_subset(&partitions);
+            is_complete.then(|| {
                 if state.central != entries {
                     state.central = entries;
-                    state.touch();
+                    state.bump_version();
                 }
-                state.wanted(&shared.node)
+                state.desired_state(&shared.node)
             })
         });
-        if let Some(wanted) = wanted {
-            return Ok(wanted);
+        if let Some(desired) = desired {
+            return Ok(desired);
         }
     }
 }
 
 /// Triggers a sync whenever the relevant config entries change. Never returns.
-pub(super) async fn follow(local: &Local, catalog: &impl Catalog) {
+pub(super) async fn watch_central_config(local: &Local, catalog: &impl Catalog) {
     let mut changes = local.shared.changes.subscribe();
-    let (mut of, mut seen) = (BTreeSet::new(), 0);
+    let (mut watched, mut last_index) = (BTreeSet::new(), 0);
     loop {
         changes.mark_unchanged();
         let partitions = partitions(local);
-        if partitions != of {
-            (of, seen) = (partitions, 0);
+        if partitions != watched {
+            (watched, last_index) = (partitions, 0);
         }
-        let news = async {
-            match of.is_empty() {
+        let update = async {
+            match watched.is_empty() {
                 true => std::future::pending().await,
-                false => catalog.central_entries(&of, seen).await,
+                false => catalog.central_entries(&watched, last_index).await,
             }
         };
         tokio::select! {
-            news = news => match news {
-                Ok((index, _)) if index > seen => {
-                    seen = index;
-                    local.shared.with(Registry::touch);
+            update = update => match update {
+                Ok((index, _)) if index > last_index => {
+                    last_index = index;
+                    local.shared.with_registry(Registry::bump_version);
                 }
                 Ok(_) => {}
-                Err(_) => sleep(PAUSE).await,
+                Err(_) => sleep(RETRY_DELAY).await,
             },
             _ = changes.changed() => {}
         }
@@ -103,7 +107,7 @@ pub(super) async fn follow(local: &Local, catalog: &impl Catalog) {
 
 fn partitions(local: &Local) -> BTreeSet<Str> {
     match local.shared.settings.central_config {
-        true => local.shared.with(|state| state.partitions_of_proxies()),
+        true => local.shared.with_registry(|state| state.proxy_partitions()),
         false => BTreeSet::new(),
     }
 }

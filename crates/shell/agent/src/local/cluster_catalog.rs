@@ -3,15 +3,15 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use model::{
-    Caller, Scope, Str, Tenancy, mesh::central_config::KnownEntries, tenancy::ALL_NAMESPACES,
+    Caller, Scope, Str, Tenancy, mesh::central_config::CachedEntries, tenancy::ALL_NAMESPACES,
 };
 use server::{ClusterClient, ReadOptions, RpcError};
-use state::{Command, Refusal, query};
+use state::{ApplyError, Command, query};
 
-use crate::local::{Catalog, CatalogRows, Written};
+use crate::local::{Catalog, CatalogRows, WriteResult};
 
 /// Maximum wait of the blocking query for config entries.
-const WAIT: Duration = Duration::from_secs(600);
+const MAX_QUERY_WAIT: Duration = Duration::from_secs(600);
 
 /// The catalog of one partition.
 #[derive(Debug)]
@@ -42,15 +42,16 @@ impl Catalog for ClusterCatalog {
     async fn central_entries(
         &self,
         partitions: &BTreeSet<Str>,
-        seen: u64,
-    ) -> Result<(u64, KnownEntries), String> {
-        let of_partition = |partition: &Str| {
-            let tenancy = Tenancy::everywhere(partition);
-            KnownEntries::KINDS
+        last_index: u64,
+    ) -> Result<(u64, CachedEntries), String> {
+        let partition_queries = |partition: &Str| {
+            let tenancy = Tenancy::all_namespaces(partition);
+            CachedEntries::KINDS
                 .map(|kind| query::ConfigEntryList { tenancy: tenancy.clone(), kind: kind.into() })
         };
-        let queries: Vec<_> = partitions.iter().flat_map(of_partition).collect();
-        let options = ReadOptions { min_index: seen, wait: WAIT, ..ReadOptions::STALE };
+        let queries: Vec<_> = partitions.iter().flat_map(partition_queries).collect();
+        let options =
+            ReadOptions { min_index: last_index, wait: MAX_QUERY_WAIT, ..ReadOptions::STALE };
         let read = self.cluster.query(&Caller::Agent, &queries, options).await;
         let read = read.map_err(|error| error.to_string())?;
         Ok((read.index, read.result.into_value().into_iter().flatten().collect()))
@@ -60,12 +61,12 @@ impl Catalog for ClusterCatalog {
         self.cluster.require_partition(&self.partition).is_ok()
     }
 
-    async fn apply(&self, command: Command) -> Result<Written, String> {
+    async fn apply(&self, command: Command) -> Result<WriteResult, String> {
         match self.cluster.command(&Caller::Agent, command).await {
             Ok(_) => Ok(Ok(())),
-            Err(RpcError::Rejected(refusal)) => Ok(Err(refusal)),
+            Err(RpcError::Rejected(rejection)) => Ok(Err(rejection)),
             // Retrying cannot make the command smaller.
-            Err(RpcError::TooLarge(text)) => Ok(Err(Refusal::Registration(text))),
+            Err(RpcError::TooLarge(text)) => Ok(Err(ApplyError::Registration(text))),
             Err(error) => Err(error.to_string()),
         }
     }

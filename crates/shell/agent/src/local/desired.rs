@@ -2,52 +2,52 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use model::{HealthCheck, Node, NodeService, agent::RowId};
+use model::{HealthCheck, Node, NodeService, agent::ScopedId};
 
 use super::{registry::Registry, reserved::misuses_server_id};
 
 /// The rows that the catalog should hold for this node.
 #[derive(Clone, Debug)]
-pub struct Wanted {
+pub struct DesiredState {
     pub node: Arc<Node>,
     pub services: Vec<Arc<NodeService>>,
     /// The checks of the node and of its instances.
-    pub checks: Vec<WantedCheck>,
+    pub checks: Vec<DesiredCheck>,
     /// Instances with `EnableTagOverride` whose registered tags are not in the catalog yet.
-    pub pending_tags: BTreeSet<RowId>,
+    pub pending_tags: BTreeSet<ScopedId>,
 }
 
 /// A check as it should appear in the catalog.
 #[derive(Clone, Debug)]
-pub struct WantedCheck {
+pub struct DesiredCheck {
     pub row: Arc<HealthCheck>,
     /// `true` if the catalog may keep stale output for now.
     pub output_deferred: bool,
 }
 
-impl Wanted {
+impl DesiredState {
     /// Returns the state of a node without services or checks.
-    pub(super) const fn only(node: Arc<Node>) -> Self {
+    pub(super) const fn node_only(node: Arc<Node>) -> Self {
         Self { node, services: Vec::new(), checks: Vec::new(), pending_tags: BTreeSet::new() }
     }
 
     /// Returns `true` if the catalog's tags take precedence for this instance.
     pub(super) fn follows_catalog_tags(&self, service: &NodeService) -> bool {
-        service.enable_tag_override && !self.pending_tags.contains(&RowId::of_service(service))
+        service.enable_tag_override && !self.pending_tags.contains(&ScopedId::from_service(service))
     }
 }
 
 impl Registry {
     /// Returns the registry version and a snapshot of the desired rows.
-    pub(super) fn wanted(&self, node: &Arc<Node>) -> (u64, Wanted) {
-        let check = |entry: &super::registry::CheckEntry| WantedCheck {
+    pub(super) fn desired_state(&self, node: &Arc<Node>) -> (u64, DesiredState) {
+        let check = |entry: &super::registry::CheckEntry| DesiredCheck {
             row: Arc::clone(&entry.row),
             output_deferred: entry.output_deferred_until.is_some(),
         };
         let services = self.services.values().filter(|entry| !misuses_server_id(&entry.row));
-        let wanted = Wanted {
+        let desired = DesiredState {
             node: Arc::clone(node),
-            services: services.map(|entry| self.shown(entry)).collect(),
+            services: services.map(|entry| self.effective_service(entry)).collect(),
             checks: self
                 .checks
                 .values()
@@ -56,6 +56,6 @@ impl Registry {
                 .collect(),
             pending_tags: self.tag_overrides.pending_ids(),
         };
-        (self.version(), wanted)
+        (self.version(), desired)
     }
 }

@@ -7,16 +7,16 @@ use std::{
 
 use model::{
     HealthCheck, Indexed, Node, NodeService, Scope, Str,
-    agent::RowId,
+    agent::ScopedId,
     catalog::{Deregistration, Registration, SERF_HEALTH},
     tenancy::{DEFAULT, default_name},
 };
 use state::Command;
 
-use super::{Wanted, WantedCheck};
+use super::{DesiredCheck, DesiredState};
 
 /// Prefix of tagged addresses that the catalog manages.
-const OWNED_BY_CATALOG: &str = "consul-";
+const CATALOG_ADDRESS_PREFIX: &str = "consul-";
 /// Maximum number of checks per command, to keep Raft log entries small.
 const CHECKS_PER_COMMAND: usize = 64;
 
@@ -37,20 +37,20 @@ pub struct Plan {
     /// The other commands, in any order.
     pub commands: Vec<Command>,
     /// Tags that were changed in the catalog on instances with `EnableTagOverride`.
-    pub adopted_tags: Vec<(RowId, Vec<Str>)>,
+    pub adopted_tags: Vec<(ScopedId, Vec<Str>)>,
 }
 
 /// The namespace and the id in lower case. Ids are unique within a namespace of a node, and the
 /// catalog ignores their case.
 type Id<'a> = (&'a str, String);
 
-/// Compares `wanted` with `rows`. Ignores server-managed data: the `consul` service, the
+/// Compares `desired` with `rows`. Ignores server-managed data: the `consul` service, the
 /// `serfHealth` check and `consul-` tagged addresses.
-pub fn diff(wanted: &Wanted, rows: &CatalogRows) -> Plan {
-    let wanted = &distinct(wanted);
+pub fn diff(desired: &DesiredState, rows: &CatalogRows) -> Plan {
+    let desired = &dedup_ids(desired);
     Diff {
-        wanted,
-        scope: Scope::local(&wanted.node.partition),
+        desired,
+        scope: Scope::local(&desired.node.partition),
         services: rows.services.iter().map(|row| (service_id(row), &**row)).collect(),
         checks: rows.checks.iter().map(|row| (check_id(row), &**row)).collect(),
         plan: Plan::default(),
@@ -60,13 +60,13 @@ pub fn diff(wanted: &Wanted, rows: &CatalogRows) -> Plan {
 
 /// Returns the commands that remove `node` from its previous `partition`, or none if another node
 /// now has its name. The server's own rows stay in the default partition.
-pub fn departure(node: &Node, partition: &str, rows: &CatalogRows) -> Vec<Command> {
+pub fn leave_partition_commands(node: &Node, partition: &str, rows: &CatalogRows) -> Vec<Command> {
     if rows.node.as_ref().is_none_or(|stored| stored.id != node.id) {
         return Vec::new();
     }
     let node = Node { partition: partition.into(), ..node.clone() };
     if partition == DEFAULT {
-        return diff(&Wanted::only(Arc::new(node)), rows).commands;
+        return diff(&DesiredState::node_only(Arc::new(node)), rows).commands;
     }
     vec![Command::Deregister(Deregistration {
         scope: Scope::local(partition),
@@ -79,15 +79,17 @@ pub fn departure(node: &Node, partition: &str, rows: &CatalogRows) -> Vec<Comman
 
 /// Keeps only the first of IDs that differ only in case. The catalog ignores case, so they would
 /// overwrite each other on every sync.
-fn distinct(wanted: &Wanted) -> Wanted {
-    let mut wanted = wanted.clone();
-    let mut seen = BTreeSet::new();
-    wanted.services.retain(|row| seen.insert((row.namespace.clone(), row.id.to_lowercase())));
-    seen.clear();
-    wanted.checks.retain(|WantedCheck { row, .. }| {
-        seen.insert((row.namespace.clone(), row.check_id.to_lowercase()))
+fn dedup_ids(desired: &DesiredState) -> DesiredState {
+    let mut desired = desired.clone();
+    let mut last_index = BTreeSet::new();
+    desired
+        .services
+        .retain(|row| last_index.insert((row.namespace.clone(), row.id.to_lowercase())));
+    last_index.clear();
+    desired.checks.retain(|DesiredCheck { row, .. }| {
+        last_index.insert((row.namespace.clone(), row.check_id.to_lowercase()))
     });
-    wanted
+    desired
 }
 
 /// Returns the command that writes only the node row.
@@ -109,12 +111,12 @@ fn check_id(row: &HealthCheck) -> Id<'_> {
     (&row.namespace, row.check_id.to_lowercase())
 }
 
-fn service_id_of(row: &HealthCheck) -> Id<'_> {
+fn owning_service_id(row: &HealthCheck) -> Id<'_> {
     (&row.namespace, row.service_id.to_lowercase())
 }
 
 struct Diff<'a> {
-    wanted: &'a Wanted,
+    desired: &'a DesiredState,
     scope: Scope,
     services: BTreeMap<Id<'a>, &'a NodeService>,
     checks: BTreeMap<Id<'a>, &'a HealthCheck>,
@@ -123,17 +125,17 @@ struct Diff<'a> {
 
 impl<'a> Diff<'a> {
     fn run(mut self, node: Option<&Node>) -> Plan {
-        if !node.is_some_and(|node| node.same_content(&self.wanted.node)) {
-            self.plan.node = Some(node_command(&self.wanted.node));
+        if !node.is_some_and(|node| node.same_content(&self.desired.node)) {
+            self.plan.node = Some(node_command(&self.desired.node));
         }
         let mut stale = self.stale_checks();
-        for service in &self.wanted.services {
+        for service in &self.desired.services {
             self.put_service(service, &mut stale);
         }
-        let left: Vec<HealthCheck> = stale.into_values().flatten().collect();
+        let remaining: Vec<HealthCheck> = stale.into_values().flatten().collect();
         // Use one namespace per command: a namespace that is being deleted rejects writes and must
         // not block the others.
-        for checks in left.chunk_by(|one, two| one.namespace == two.namespace) {
+        for checks in remaining.chunk_by(|one, two| one.namespace == two.namespace) {
             for checks in checks.chunks(CHECKS_PER_COMMAND) {
                 let registration = self.registration(None, checks.to_vec());
                 self.plan.commands.push(Command::Register(registration));
@@ -146,7 +148,7 @@ impl<'a> Diff<'a> {
     fn registration(&self, service: Option<NodeService>, checks: Vec<HealthCheck>) -> Registration {
         Registration {
             scope: self.scope.clone(),
-            node: Node::clone(&self.wanted.node),
+            node: Node::clone(&self.desired.node),
             skip_node_update: true,
             service,
             checks,
@@ -157,8 +159,8 @@ impl<'a> Diff<'a> {
     fn stale_checks(&mut self) -> BTreeMap<Id<'a>, Vec<HealthCheck>> {
         let tags = self.overridden_tags();
         let mut stale: BTreeMap<Id<'a>, Vec<HealthCheck>> = BTreeMap::new();
-        for check in &self.wanted.checks {
-            let service = service_id_of(&check.row);
+        for check in &self.desired.checks {
+            let service = owning_service_id(&check.row);
             let mut row = HealthCheck::clone(&check.row);
             if let Some(tags) = tags.get(&service) {
                 row.service_tags.clone_from(tags);
@@ -170,7 +172,7 @@ impl<'a> Diff<'a> {
         stale
     }
 
-    fn catalog_has(&self, check: &WantedCheck, row: &HealthCheck) -> bool {
+    fn catalog_has(&self, check: &DesiredCheck, row: &HealthCheck) -> bool {
         let Some(stored) = self.checks.get(&check_id(row)) else { return false };
         if check.output_deferred && stored.output != row.output {
             let row = HealthCheck { output: stored.output.clone(), ..row.clone() };
@@ -182,13 +184,14 @@ impl<'a> Diff<'a> {
     /// Returns the catalog's tags for instances with `enable_tag_override`.
     fn overridden_tags(&mut self) -> BTreeMap<Id<'a>, Vec<Str>> {
         let mut tags = BTreeMap::new();
-        let wanted = self.wanted;
-        for service in wanted.services.iter().filter(|service| wanted.follows_catalog_tags(service))
+        let desired = self.desired;
+        for service in
+            desired.services.iter().filter(|service| desired.follows_catalog_tags(service))
         {
             let id = service_id(service);
             let Some(stored) = self.services.get(&id) else { continue };
             if stored.tags != service.tags {
-                let id = RowId::of_service(service);
+                let id = ScopedId::from_service(service);
                 self.plan.adopted_tags.push((id, stored.tags.clone()));
             }
             tags.insert(id, stored.tags.clone());
@@ -214,7 +217,7 @@ impl<'a> Diff<'a> {
             Some(stored) if is_server => {
                 NodeService { tags: service.tags.clone(), ..stored.clone() }
             }
-            Some(stored) => merged(service, stored, self.wanted.follows_catalog_tags(service)),
+            Some(stored) => merged(service, stored, self.desired.follows_catalog_tags(service)),
         };
         if stored.is_some_and(|stored| stored.same_content(&service_row)) {
             return;
@@ -227,28 +230,28 @@ impl<'a> Diff<'a> {
     /// Returns `true` for the server's own instance. A `consul` service definition may add only
     /// tags and checks, because peers and clients use the other fields to find the server.
     fn is_server(&self, service: &NodeService) -> bool {
-        *self.wanted.node.partition == *DEFAULT
+        *self.desired.node.partition == *DEFAULT
             && service_id(service) == (DEFAULT, model::catalog::CONSUL.to_owned())
     }
 
     /// Deregisters rows that are no longer desired. Deregistering an instance also removes its
     /// checks.
     fn remove(&mut self) {
-        let wanted: BTreeSet<Id<'_>> =
-            self.wanted.services.iter().map(|row| service_id(row)).collect();
-        let wanted_checks: BTreeSet<Id<'_>> =
-            self.wanted.checks.iter().map(|check| check_id(&check.row)).collect();
-        let goes = |id: &Id<'_>| {
-            !wanted.contains(id) && *id != (DEFAULT, model::catalog::CONSUL.to_owned())
+        let desired: BTreeSet<Id<'_>> =
+            self.desired.services.iter().map(|row| service_id(row)).collect();
+        let desired_checks: BTreeSet<Id<'_>> =
+            self.desired.checks.iter().map(|check| check_id(&check.row)).collect();
+        let is_removed = |id: &Id<'_>| {
+            !desired.contains(id) && *id != (DEFAULT, model::catalog::CONSUL.to_owned())
         };
-        for row in self.services.iter().filter(|(id, _)| goes(id)).map(|(_, row)| row) {
+        for row in self.services.iter().filter(|(id, _)| is_removed(id)).map(|(_, row)| row) {
             self.plan.commands.push(self.deregistration(&row.namespace, &row.id, ""));
         }
         for (id, row) in &self.checks {
-            let service = service_id_of(row);
-            let goes_along = self.services.contains_key(&service) && goes(&service);
-            let is_servers = *row.check_id == *SERF_HEALTH && *row.namespace == *DEFAULT;
-            if !wanted_checks.contains(id) && !is_servers && !goes_along {
+            let service = owning_service_id(row);
+            let removed_with_service = self.services.contains_key(&service) && is_removed(&service);
+            let is_serf_health = *row.check_id == *SERF_HEALTH && *row.namespace == *DEFAULT;
+            if !desired_checks.contains(id) && !is_serf_health && !removed_with_service {
                 self.plan.commands.push(self.deregistration(&row.namespace, "", &row.check_id));
             }
         }
@@ -257,7 +260,7 @@ impl<'a> Diff<'a> {
     fn deregistration(&self, namespace: &str, service: &str, check: &str) -> Command {
         Command::Deregister(Deregistration {
             scope: self.scope.clone(),
-            node: self.wanted.node.node.clone(),
+            node: self.desired.node.node.clone(),
             namespace: namespace.into(),
             service_id: service.into(),
             check_id: check.into(),
@@ -266,13 +269,13 @@ impl<'a> Diff<'a> {
 }
 
 /// Returns the desired instance, with externally managed fields taken from the catalog.
-fn merged(wanted: &NodeService, stored: &NodeService, keeps_tags: bool) -> NodeService {
-    let mut row = wanted.clone();
+fn merged(desired: &NodeService, stored: &NodeService, keeps_tags: bool) -> NodeService {
+    let mut row = desired.clone();
     if keeps_tags {
         row.tags.clone_from(&stored.tags);
     }
     for (tag, address) in &stored.tagged_addresses {
-        if tag.starts_with(OWNED_BY_CATALOG) {
+        if tag.starts_with(CATALOG_ADDRESS_PREFIX) {
             row.tagged_addresses.insert(tag.clone(), address.clone());
         }
     }

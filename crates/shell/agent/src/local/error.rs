@@ -2,7 +2,7 @@
 
 use model::{
     Str,
-    agent::{CheckRegistrationError, DefinitionError, RowId},
+    agent::{CheckRegistrationError, DefinitionError, ScopedId},
 };
 
 use super::StoreError;
@@ -21,16 +21,13 @@ pub enum LocalError {
     #[error(
         "partition \"{given}\" is not this agent's, which is \"{own}\"; leave it out, or register with an agent of that partition"
     )]
-    OtherPartition {
-        given: Str,
-        own: Str,
-    },
+    OtherPartition { given: Str, own: Str },
     /// A service other than `consul` uses the ID of the server's instance; 400.
     #[error("service ID {0:?} is reserved for the server's own instance; choose another ID")]
     ReservedServiceId(Str),
     /// The check refers to an unregistered service; 404.
     #[error("ServiceID \"{0}\" does not exist")]
-    CheckOfUnknownService(RowId),
+    CheckOfUnknownService(ScopedId),
     /// Script checks are disabled; 500.
     #[error(
         "Scripts are disabled on this agent; to enable, configure 'enable_script_checks' or 'enable_local_script_checks' to true"
@@ -45,10 +42,7 @@ pub enum LocalError {
     #[error(
         "no port provided for sidecar_service and none left in the configured range [{first}, {last}]"
     )]
-    NoSidecarPort {
-        first: u16,
-        last: u16,
-    },
+    NoSidecarPort { first: u16, last: u16 },
     /// A sidecar has no port and auto-assignment is disabled; 500.
     #[error("no port provided for sidecar_service and auto-assignment disabled in config")]
     SidecarPortsDisabled,
@@ -56,13 +50,13 @@ pub enum LocalError {
     #[error(
         "Unknown service ID \"{0}\". Ensure that the service ID is passed, not the service name."
     )]
-    UnknownService(RowId),
+    UnknownService(ScopedId),
     /// The check is not registered with this agent; 404.
     #[error("Unknown check ID \"{0}\". Ensure that the check ID is passed, not the check name.")]
-    UnknownCheck(RowId),
+    UnknownCheck(ScopedId),
     /// A TTL update targets a check of another kind; 500.
     #[error("CheckID \"{0}\" does not have associated TTL")]
-    NoTtl(RowId),
+    NoTtl(ScopedId),
     /// The data directory could not be written; 500. Nothing was changed.
     #[error(transparent)]
     Store(#[from] StoreError),

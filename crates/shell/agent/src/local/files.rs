@@ -2,25 +2,25 @@
 
 use std::{collections::BTreeSet, fmt};
 
-use model::agent::{CheckDefinition, RowId, ServiceDefinition};
+use model::agent::{CheckDefinition, ScopedId, ServiceDefinition};
 
 use super::{Local, LocalError, RegisterOptions, Source};
 
 /// A definition of a configuration file that could not be registered.
 #[derive(Debug)]
-pub struct FileProblem {
+pub struct FileRegistrationError {
     /// `service` or `check`, and the name in the definition.
-    pub what: String,
+    pub subject: String,
     pub error: LocalError,
 }
 
-impl fmt::Display for FileProblem {
+impl fmt::Display for FileRegistrationError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Failed to register {}: {}", self.what, self.error)
+        write!(f, "Failed to register {}: {}", self.subject, self.error)
     }
 }
 
-impl std::error::Error for FileProblem {}
+impl std::error::Error for FileRegistrationError {}
 
 impl Local {
     /// Registers the definitions from configuration files and removes those no longer defined.
@@ -30,22 +30,22 @@ impl Local {
         &self,
         services: Vec<ServiceDefinition>,
         checks: Vec<CheckDefinition>,
-    ) -> Vec<FileProblem> {
+    ) -> Vec<FileRegistrationError> {
         let mut problems = Vec::new();
         let options = RegisterOptions { source: Source::File, replace_existing_checks: false };
         let (mut service_ids, mut check_ids) = (BTreeSet::new(), BTreeSet::new());
         for definition in services {
-            let what = format!("service '{}'", definition.name);
+            let subject = format!("service '{}'", definition.name);
             self.collect_ids(&definition, &mut service_ids, &mut check_ids);
             if let Err(error) = self.register_service(definition, options).await {
-                problems.push(FileProblem { what, error });
+                problems.push(FileRegistrationError { subject, error });
             }
         }
         for definition in checks {
-            let what = format!("check '{}'", definition.name);
+            let subject = format!("check '{}'", definition.name);
             check_ids.insert(definition.row_id());
             if let Err(error) = self.register_check(definition, Source::File).await {
-                problems.push(FileProblem { what, error });
+                problems.push(FileRegistrationError { subject, error });
             }
         }
         problems.extend(self.drop_undefined(&service_ids, &check_ids).await);
@@ -55,44 +55,48 @@ impl Local {
     fn collect_ids(
         &self,
         definition: &ServiceDefinition,
-        services: &mut BTreeSet<RowId>,
-        checks: &mut BTreeSet<RowId>,
+        services: &mut BTreeSet<ScopedId>,
+        checks: &mut BTreeSet<ScopedId>,
     ) {
         let options = RegisterOptions { source: Source::File, replace_existing_checks: false };
-        let planned = self.shared.with(|state| self.shared.plan(state, definition, options));
+        let planned =
+            self.shared.with_registry(|state| self.shared.plan(state, definition, options));
         for planned in planned.into_iter().flatten() {
-            services.insert(RowId::of_service(&planned.row));
-            checks.extend(planned.checks.iter().map(|check| RowId::of_check(&check.row)));
+            services.insert(ScopedId::from_service(&planned.row));
+            checks.extend(planned.checks.iter().map(|check| ScopedId::from_check(&check.row)));
         }
     }
 
     async fn drop_undefined(
         &self,
-        services: &BTreeSet<RowId>,
-        checks: &BTreeSet<RowId>,
-    ) -> Vec<FileProblem> {
-        let (old_services, old_checks) = self.shared.with(|state| {
+        services: &BTreeSet<ScopedId>,
+        checks: &BTreeSet<ScopedId>,
+    ) -> Vec<FileRegistrationError> {
+        let (old_services, old_checks) = self.shared.with_registry(|state| {
             let old = state.services.iter();
             let old = old.filter(|(id, e)| e.source == Source::File && !services.contains(*id));
-            let old_services: Vec<RowId> = old.map(|(id, _)| id.clone()).collect();
+            let old_services: Vec<ScopedId> = old.map(|(id, _)| id.clone()).collect();
             let old = state.checks.iter().filter(|(id, entry)| {
                 let from_file = entry.source == Source::File && entry.definition.is_some();
                 from_file && !checks.contains(*id)
             });
-            (old_services, old.map(|(id, _)| id.clone()).collect::<Vec<RowId>>())
+            (old_services, old.map(|(id, _)| id.clone()).collect::<Vec<ScopedId>>())
         });
         let mut problems = Vec::new();
         for id in old_services {
             match self.deregister_service(&id.namespace, &id.id).await {
                 // A sidecar may already have been removed with its parent service.
                 Ok(()) | Err(LocalError::UnknownService(_)) => {}
-                Err(error) => problems.push(FileProblem { what: format!("service '{id}'"), error }),
+                Err(error) => problems
+                    .push(FileRegistrationError { subject: format!("service '{id}'"), error }),
             }
         }
         for id in old_checks {
             match self.deregister_check(&id.namespace, &id.id).await {
                 Ok(()) | Err(LocalError::UnknownCheck(_)) => {}
-                Err(error) => problems.push(FileProblem { what: format!("check '{id}'"), error }),
+                Err(error) => {
+                    problems.push(FileRegistrationError { subject: format!("check '{id}'"), error })
+                }
             }
         }
         problems

@@ -18,8 +18,8 @@ impl Local {
     pub async fn flush(&self, deadline: Instant) -> Result<(), FlushTimeout> {
         let version = *self.shared.changes.borrow();
         let mut synced = self.shared.synced.subscribe();
-        let learned = synced.wait_for(|synced| *synced >= version);
-        match timeout_at(deadline, learned).await {
+        let caught_up = synced.wait_for(|synced| *synced >= version);
+        match timeout_at(deadline, caught_up).await {
             Ok(Ok(_)) => Ok(()),
             _ => Err(FlushTimeout),
         }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use model::{
     HealthCheck, NodeService,
-    agent::RowId,
+    agent::ScopedId,
     catalog::{NODE_MAINTENANCE, SERVICE_MAINTENANCE_PREFIX},
 };
 
@@ -26,12 +26,13 @@ impl Local {
         enable: bool,
         reason: &str,
     ) -> Result<(), LocalError> {
-        let (id, reason) = (RowId::new(namespace, id), reason.to_owned());
+        let (id, reason) = (ScopedId::new(namespace, id), reason.to_owned());
         self.change(move |shared, disk| {
-            let service = shared.with(|state| Some(Arc::clone(&state.services.get(&id)?.row)));
+            let service =
+                shared.with_registry(|state| Some(Arc::clone(&state.services.get(&id)?.row)));
             let service = service.ok_or_else(|| LocalError::UnknownService(id.clone()))?;
             let check =
-                RowId::new(&id.namespace, &format!("{SERVICE_MAINTENANCE_PREFIX}:{}", id.id));
+                ScopedId::new(&id.namespace, &format!("{SERVICE_MAINTENANCE_PREFIX}:{}", id.id));
             shared.set_maintenance(disk, &check, Some(&service), enable, &reason)
         })
         .await
@@ -44,7 +45,13 @@ impl Local {
     pub async fn set_node_maintenance(&self, enable: bool, reason: &str) -> Result<(), LocalError> {
         let reason = reason.to_owned();
         self.change(move |shared, disk| {
-            shared.set_maintenance(disk, &RowId::plain(NODE_MAINTENANCE), None, enable, &reason)
+            shared.set_maintenance(
+                disk,
+                &ScopedId::in_default_namespace(NODE_MAINTENANCE),
+                None,
+                enable,
+                &reason,
+            )
         })
         .await
     }
@@ -54,12 +61,12 @@ impl Shared {
     fn set_maintenance(
         self: &Arc<Self>,
         disk: &mut Disk,
-        id: &RowId,
+        id: &ScopedId,
         service: Option<&NodeService>,
         enable: bool,
         reason: &str,
     ) -> Result<(), LocalError> {
-        let existing = self.with(|state| Some(state.checks.get(id)?.definition.is_none()));
+        let existing = self.with_registry(|state| Some(state.checks.get(id)?.definition.is_none()));
         match (existing == Some(true), enable) {
             (false, true) => {
                 if existing.is_some() {
@@ -77,14 +84,14 @@ impl Shared {
 
     fn maintenance_row(
         &self,
-        id: &RowId,
+        id: &ScopedId,
         service: Option<&NodeService>,
         reason: &str,
     ) -> HealthCheck {
         let mut row = HealthCheck::new(self.node.node.clone(), id.id.clone());
         row.kind = "maintenance".into();
         row.partition = self.node.partition.clone();
-        let what = match service {
+        let subject = match service {
             Some(service) => {
                 row.name = "Service Maintenance Mode".into();
                 row.service_id = service.id.clone();
@@ -99,8 +106,7 @@ impl Shared {
             }
         };
         row.notes = match reason {
-            "" => format!("This {what} is in maintenance mode; no reason was given.")
-                .into(),
+            "" => format!("This {subject} is in maintenance mode; no reason was given.").into(),
             reason => reason.into(),
         };
         row

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use model::{CheckStatus, agent::RowId};
+use model::{CheckStatus, agent::ScopedId};
 
 use super::{
     Local, Settings, StoreError,
@@ -35,10 +35,10 @@ impl Local {
             tracing::warn!("{file}");
         }
         let Loaded { services, checks, states: reports, .. } = loaded;
-        let mut disk = Disk { store, reports, waiting: Vec::new() };
+        let mut disk = Disk { store, reports, orphaned_checks: Vec::new() };
         let shared = Arc::new(Shared::new(settings));
         shared.restore(&mut disk, services, checks);
-        Ok(Self::of(shared, disk))
+        Ok(Self::from_parts(shared, disk))
     }
 }
 
@@ -50,9 +50,9 @@ impl Shared {
         services: Vec<StoredService>,
         checks: Vec<StoredCheck>,
     ) {
-        let moment = self.moment();
+        let moment = self.change_time();
         let tag_overrides = self.settings.data_dir.as_deref().map(TagOverrides::load);
-        let started = self.with(|state| {
+        let started = self.with_registry(|state| {
             state.tag_overrides = tag_overrides.unwrap_or_default();
             for StoredService { mut row, source, sidecar, has_empty_tags } in services {
                 // The agent may have been moved to another partition since.
@@ -66,21 +66,21 @@ impl Shared {
                 state.tag_overrides.register(&row, version, false);
             }
             let has_service = |check: &StoredCheck| {
-                let service = RowId::of_service_of(&check.row);
+                let service = ScopedId::from_check_service(&check.row);
                 service.id.is_empty() || state.services.contains_key(&service)
             };
-            let (whole, waiting) = checks.into_iter().partition(has_service);
-            disk.waiting = waiting;
-            let whole: Vec<StoredCheck> = whole;
-            let whole = whole.into_iter().map(|check| self.restored(check)).collect();
-            self.put_checks(state, disk, whole, moment)
+            let (ready, waiting) = checks.into_iter().partition(has_service);
+            disk.orphaned_checks = waiting;
+            let ready: Vec<StoredCheck> = ready;
+            let ready = ready.into_iter().map(|check| self.restore_check(check)).collect();
+            self.put_checks(state, disk, ready, moment)
         });
-        self.start_all(started);
-        self.with(|state| state.warn_of_reserved_ids());
+        self.start_runners(started);
+        self.with_registry(|state| state.warn_of_reserved_ids());
     }
 
     /// Converts a stored check, which starts as critical because its target's state is unknown.
-    pub(super) fn restored(&self, check: StoredCheck) -> NewCheck {
+    pub(super) fn restore_check(&self, check: StoredCheck) -> NewCheck {
         let StoredCheck { mut row, definition, source } = check;
         row.node = self.node.node.clone();
         row.partition = self.node.partition.clone();

@@ -1,10 +1,10 @@
 //! Decodes registry files without a data directory, for fuzz targets and other tools.
 
-use model::agent::RowId;
+use model::agent::ScopedId;
 
 use super::{
     registry_files,
-    stored::{Damage, StoredCheck, StoredService, StoredState},
+    stored::{DecodeError, StoredCheck, StoredService, StoredState},
 };
 
 /// The kind of a file, by its directory.
@@ -36,18 +36,18 @@ pub struct Record {
 /// # Errors
 /// Returns the reason why the agent would skip the file.
 pub fn rewritten(kind: RecordKind, bytes: &[u8]) -> Result<Record, String> {
-    record(kind, bytes).map_err(|damage| damage.to_string())
+    record(kind, bytes).map_err(|error| error.to_string())
 }
 
-fn record(kind: RecordKind, bytes: &[u8]) -> Result<Record, Damage> {
+fn record(kind: RecordKind, bytes: &[u8]) -> Result<Record, DecodeError> {
     let (id, content) = match kind {
         RecordKind::Service => {
             let service = StoredService::decode(bytes)?;
-            (RowId::of_service(&service.row), service.encode()?)
+            (ScopedId::from_service(&service.row), service.encode()?)
         }
         RecordKind::Check => {
             let check = StoredCheck::decode(bytes)?;
-            (RowId::of_check(&check.row), check.encode()?)
+            (ScopedId::from_check(&check.row), check.encode()?)
         }
         RecordKind::State => {
             let state: StoredState = serde_json::from_slice(bytes)?;

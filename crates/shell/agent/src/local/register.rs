@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use model::{
     NodeService,
-    agent::{PlannedCheck, RowId, ServiceDefinition, default_sidecar_checks},
+    agent::{PlannedCheck, ScopedId, ServiceDefinition, default_sidecar_checks},
 };
 
 use super::{
@@ -25,13 +25,13 @@ pub struct RegisterOptions {
 }
 
 /// An instance to be written, with its checks.
-pub(super) struct Planned {
+pub(super) struct PlannedService {
     pub(super) row: NodeService,
     pub(super) checks: Vec<PlannedCheck>,
     sidecar: bool,
     has_empty_tags: bool,
     /// Checks to remove.
-    replaced: Vec<RowId>,
+    replaced: Vec<ScopedId>,
 }
 
 impl Local {
@@ -65,7 +65,7 @@ impl Local {
     /// # Errors
     /// Fails if the instance is not registered or the change cannot be persisted.
     pub async fn deregister_service(&self, namespace: &str, id: &str) -> Result<(), LocalError> {
-        let id = RowId::new(namespace, id);
+        let id = ScopedId::new(namespace, id);
         self.change(move |shared, disk| shared.deregister(disk, &id)).await
     }
 }
@@ -77,7 +77,7 @@ impl Shared {
         definition: &ServiceDefinition,
         options: RegisterOptions,
     ) -> Result<(), LocalError> {
-        let planned = self.with(|state| self.plan(state, definition, options))?;
+        let planned = self.with_registry(|state| self.plan(state, definition, options))?;
         for check in planned.iter().flat_map(|planned| &planned.checks) {
             self.allow_script(&check.definition, options.source)?;
         }
@@ -94,8 +94,11 @@ impl Shared {
 
     /// Rejects a definition that names another partition, including in its checks or sidecar.
     fn require_own_partition(&self, definition: &ServiceDefinition) -> Result<(), LocalError> {
-        self.require_own(&definition.partition)?;
-        definition.checks.iter().try_for_each(|check| self.require_own(&check.partition))?;
+        self.require_agent_partition(&definition.partition)?;
+        definition
+            .checks
+            .iter()
+            .try_for_each(|check| self.require_agent_partition(&check.partition))?;
         let sidecar = definition.connect.sidecar_service.as_deref();
         sidecar.map_or(Ok(()), |sidecar| self.require_own_partition(sidecar))
     }
@@ -106,11 +109,11 @@ impl Shared {
         state: &Registry,
         definition: &ServiceDefinition,
         options: RegisterOptions,
-    ) -> Result<Vec<Planned>, LocalError> {
+    ) -> Result<Vec<PlannedService>, LocalError> {
         let mut planned = vec![self.plan_one(state, definition, false, options)];
         if let Some(mut sidecar) = definition.sidecar() {
             if sidecar.port == 0 {
-                let id = RowId::of_service(&sidecar.instance());
+                let id = ScopedId::from_service(&sidecar.instance());
                 sidecar.port = self.sidecar_port(state, &id, &definition.instance())?;
             }
             if sidecar.checks.is_empty() {
@@ -127,18 +130,18 @@ impl Shared {
         definition: &ServiceDefinition,
         sidecar: bool,
         options: RegisterOptions,
-    ) -> Planned {
+    ) -> PlannedService {
         let mut row = definition.instance();
         row.partition = self.node.partition.clone();
         let checks = definition.planned_checks(&self.node.node, &row);
-        let named: BTreeSet<RowId> =
-            checks.iter().map(|check| RowId::of_check(&check.row)).collect();
+        let defined_ids: BTreeSet<ScopedId> =
+            checks.iter().map(|check| ScopedId::from_check(&check.row)).collect();
         let replaced = if options.replace_existing_checks {
-            state.replaced_checks(&RowId::of_service(&row), &named)
+            state.replaced_checks(&ScopedId::from_service(&row), &defined_ids)
         } else {
             Vec::new()
         };
-        Planned { row, checks, sidecar, has_empty_tags: definition.has_empty_tags, replaced }
+        PlannedService { row, checks, sidecar, has_empty_tags: definition.has_empty_tags, replaced }
     }
 
     /// Returns the sidecar's current port, or else the lowest unused port in the range. `parent` is
@@ -146,7 +149,7 @@ impl Shared {
     fn sidecar_port(
         &self,
         state: &Registry,
-        id: &RowId,
+        id: &ScopedId,
         parent: &NodeService,
     ) -> Result<u16, LocalError> {
         let range = self.settings.sidecar_ports.clone().ok_or(LocalError::SidecarPortsDisabled)?;
@@ -161,9 +164,9 @@ impl Shared {
         free.next().ok_or(LocalError::NoSidecarPort { first, last })
     }
 
-    fn put(self: &Arc<Self>, disk: &mut Disk, planned: Planned, source: Source) {
-        let Planned { row, checks, sidecar, has_empty_tags, replaced } = planned;
-        let moment = self.moment();
+    fn put(self: &Arc<Self>, disk: &mut Disk, planned: PlannedService, source: Source) {
+        let PlannedService { row, checks, sidecar, has_empty_tags, replaced } = planned;
+        let moment = self.change_time();
         let entry = ServiceEntry { row: Arc::new(row), source, sidecar, has_empty_tags };
         let new = |check: PlannedCheck| NewCheck {
             row: check.row,
@@ -172,22 +175,28 @@ impl Shared {
         };
         let mut checks: Vec<NewCheck> = checks.into_iter().map(new).collect();
         // Checks that the definition names replace stored ones of the same id.
-        let named: BTreeSet<RowId> =
-            checks.iter().map(|check| RowId::of_check(&check.row)).collect();
-        let id = RowId::of_service(&entry.row);
-        let waited = |check: &mut StoredCheck| RowId::of_service_of(&check.row) == id;
-        let waited: Vec<StoredCheck> = disk.waiting.extract_if(.., waited).collect();
-        let waited =
-            waited.into_iter().filter(|check| !named.contains(&RowId::of_check(&check.row)));
-        checks.extend(waited.map(|check| self.restored(check)));
+        let defined_ids: BTreeSet<ScopedId> =
+            checks.iter().map(|check| ScopedId::from_check(&check.row)).collect();
+        let id = ScopedId::from_service(&entry.row);
+        let held_back = |check: &mut StoredCheck| ScopedId::from_check_service(&check.row) == id;
+        let held_back: Vec<StoredCheck> = disk.orphaned_checks.extract_if(.., held_back).collect();
+        let held_back = held_back
+            .into_iter()
+            .filter(|check| !defined_ids.contains(&ScopedId::from_check(&check.row)));
+        checks.extend(held_back.map(|check| self.restore_check(check)));
         // Update under one lock, so that the instance is never visible without its checks.
-        let started = self.with(|state| {
+        let started = self.with_registry(|state| {
             let row = Arc::clone(&entry.row);
             // Tag override was disabled until now, so the catalog's tags are not an override.
-            let was_fixed = state.services.get(&id).is_some_and(|old| !old.row.enable_tag_override);
+            let override_was_disabled =
+                state.services.get(&id).is_some_and(|old| !old.row.enable_tag_override);
             state.put_service(entry, moment);
             let version = state.version();
-            state.tag_overrides.register(&row, version, source == Source::Api || was_fixed);
+            state.tag_overrides.register(
+                &row,
+                version,
+                source == Source::Api || override_was_disabled,
+            );
             for id in &replaced {
                 state.remove_check(id, moment);
             }
@@ -196,19 +205,23 @@ impl Shared {
         for id in &replaced {
             self.runners.stop(id);
         }
-        self.start_all(started);
+        self.start_runners(started);
     }
 
-    pub(super) fn deregister(self: &Arc<Self>, disk: &Disk, id: &RowId) -> Result<(), LocalError> {
-        let removal = self.with(|state| state.removal_of(id));
+    pub(super) fn deregister(
+        self: &Arc<Self>,
+        disk: &Disk,
+        id: &ScopedId,
+    ) -> Result<(), LocalError> {
+        let removal = self.with_registry(|state| state.plan_removal(id));
         if removal.services.is_empty() {
             return Err(LocalError::UnknownService(id.clone()));
         }
         if let Some(store) = &disk.store {
             store.commit(&removals(&removal))?;
         }
-        let moment = self.moment();
-        self.with(|state| state.remove_service(id, moment));
+        let moment = self.change_time();
+        self.with_registry(|state| state.remove_service(id, moment));
         removal.checks.iter().for_each(|check| self.runners.stop(check));
         Ok(())
     }
@@ -224,7 +237,7 @@ fn removals(removal: &Removal) -> Vec<Change> {
     services.chain(removal.checks.iter().cloned().map(Change::RemoveCheck)).collect()
 }
 
-impl Planned {
+impl PlannedService {
     /// Returns the file changes. Definitions from configuration files are not persisted, and an
     /// earlier registration with the same ID is removed so that it cannot reappear once the file is
     /// gone.
@@ -248,8 +261,8 @@ impl Planned {
                 }));
             }
             Source::File => {
-                changes.push(Change::RemoveService(RowId::of_service(&self.row)));
-                let ids = self.checks.iter().map(|check| RowId::of_check(&check.row));
+                changes.push(Change::RemoveService(ScopedId::from_service(&self.row)));
+                let ids = self.checks.iter().map(|check| ScopedId::from_check(&check.row));
                 changes.extend(ids.map(Change::ForgetCheck));
             }
         }

@@ -4,22 +4,22 @@ use std::sync::Arc;
 
 use model::{
     Str,
-    agent::{CheckDefinition, RowId},
+    agent::{CheckDefinition, ScopedId},
 };
 
 use super::{
     Local, LocalError, Source,
-    registry::{Moment, NewCheck, Registry},
+    registry::{ChangeTime, NewCheck, Registry},
     registry_files::Change,
-    report::Reports,
+    report::RegistrySink,
     shared::{Disk, Shared},
     stored::StoredCheck,
 };
 use crate::checks::{Generation, Outcome, Plan};
 
 /// A check whose runner must be started.
-pub(super) struct Started {
-    id: RowId,
+pub(super) struct PendingRunner {
+    id: ScopedId,
     generation: Generation,
     definition: CheckDefinition,
     source: Source,
@@ -36,7 +36,7 @@ impl Local {
         definition: CheckDefinition,
         source: Source,
     ) -> Result<(), LocalError> {
-        self.shared.require_own(&definition.partition)?;
+        self.shared.require_agent_partition(&definition.partition)?;
         definition.validate_registration()?;
         self.change(move |shared, disk| shared.register_check(disk, definition, source)).await
     }
@@ -46,10 +46,12 @@ impl Local {
     /// # Errors
     /// Fails if the check is not registered or the change cannot be persisted.
     pub async fn deregister_check(&self, namespace: &str, id: &str) -> Result<(), LocalError> {
-        let named = RowId::new(namespace, id);
+        let requested_id = ScopedId::new(namespace, id);
         self.change(move |shared, disk| {
-            let id = shared.with(|state| state.check_called(&named.namespace, &named.id));
-            shared.deregister_check(disk, &id.ok_or(LocalError::UnknownCheck(named))?)
+            let id = shared.with_registry(|state| {
+                state.resolve_check_id(&requested_id.namespace, &requested_id.id)
+            });
+            shared.deregister_check(disk, &id.ok_or(LocalError::UnknownCheck(requested_id))?)
         })
         .await
     }
@@ -64,7 +66,7 @@ impl Shared {
     ) -> Result<(), LocalError> {
         self.allow_script(&definition, source)?;
         let id = definition.service_row_id();
-        let service = self.with(|state| Some(Arc::clone(&state.services.get(&id)?.row)));
+        let service = self.with_registry(|state| Some(Arc::clone(&state.services.get(&id)?.row)));
         if service.is_none() && !id.id.is_empty() {
             return Err(LocalError::CheckOfUnknownService(id));
         }
@@ -84,7 +86,7 @@ impl Shared {
                 // Checks from configuration files are not persisted. Maintenance checks have no
                 // definition and must survive a restart.
                 Source::File if check.definition.is_some() => {
-                    Change::ForgetCheck(RowId::of_check(&check.row))
+                    Change::ForgetCheck(ScopedId::from_check(&check.row))
                 }
                 _ => Change::PutCheck(Box::new(StoredCheck {
                     row: check.row.clone(),
@@ -93,21 +95,21 @@ impl Shared {
                 })),
             }])?;
         }
-        let moment = self.moment();
-        let started = self.with(|state| self.put_checks(state, disk, vec![check], moment));
-        self.start_all(started);
+        let moment = self.change_time();
+        let runners = self.with_registry(|state| self.put_checks(state, disk, vec![check], moment));
+        self.start_runners(runners);
         Ok(())
     }
 
-    pub(super) fn deregister_check(&self, disk: &Disk, id: &RowId) -> Result<(), LocalError> {
-        if !self.with(|state| state.checks.contains_key(id)) {
+    pub(super) fn deregister_check(&self, disk: &Disk, id: &ScopedId) -> Result<(), LocalError> {
+        if !self.with_registry(|state| state.checks.contains_key(id)) {
             return Err(LocalError::UnknownCheck(id.clone()));
         }
         if let Some(store) = &disk.store {
             store.commit(&[Change::RemoveCheck(id.clone())])?;
         }
-        let moment = self.moment();
-        self.with(|state| state.remove_check(id, moment));
+        let moment = self.change_time();
+        self.with_registry(|state| state.remove_check(id, moment));
         self.runners.stop(id);
         Ok(())
     }
@@ -118,50 +120,52 @@ impl Shared {
         state: &mut Registry,
         disk: &mut Disk,
         checks: Vec<NewCheck>,
-        moment: Moment,
-    ) -> Vec<Started> {
-        let mut started = Vec::new();
+        moment: ChangeTime,
+    ) -> Vec<PendingRunner> {
+        let mut runners = Vec::new();
         for check in checks {
-            let (id, source) = (RowId::of_check(&check.row), check.source);
+            let (id, source) = (ScopedId::from_check(&check.row), check.source);
             let definition = check.definition.clone();
             let report = disk.reports.remove(&id).map(|report| (report.status, report.output));
             let is_ttl = |d: &CheckDefinition| d.kind() == Some(model::agent::CheckKind::Ttl);
             let report = report.filter(|_| definition.as_ref().is_some_and(is_ttl));
             let generation = state.put_check(check, report, moment);
             if let (Some(generation), Some(definition)) = (generation, definition) {
-                started.push(Started { id, generation, definition, source });
+                runners.push(PendingRunner { id, generation, definition, source });
             }
         }
-        started
+        runners
     }
 
     /// Starts runners for these checks, replacing any with the same ID.
-    pub(super) fn start_all(self: &Arc<Self>, started: Vec<Started>) {
-        for Started { id, generation, definition, source } in started {
-            let Some(plan) = Plan::of(&definition, self.settings.checks.output_max_size) else {
+    pub(super) fn start_runners(self: &Arc<Self>, runners: Vec<PendingRunner>) {
+        for PendingRunner { id, generation, definition, source } in runners {
+            let Some(plan) =
+                Plan::from_definition(&definition, self.settings.checks.output_max_size)
+            else {
                 self.runners.stop(&id);
                 continue;
             };
-            if let Err(refusal) = self.allow_script(&definition, source) {
+            if let Err(error) = self.allow_script(&definition, source) {
                 // Scripts have been disabled since the check was registered. It cannot run, so it
                 // must not stay passing.
                 self.runners.stop(&id);
-                let moment = self.moment();
-                let outcome = Outcome::critical(refusal.to_string());
-                self.with(|state| state.set_status(&id, outcome, moment));
+                let moment = self.change_time();
+                let outcome = Outcome::critical(error.to_string());
+                self.with_registry(|state| state.set_status(&id, outcome, moment));
                 continue;
             }
-            self.runners.start(&id, generation, plan, Reports::of(self));
+            self.runners.start(&id, generation, plan, RegistrySink::new(self));
         }
     }
 
     /// Rejects a partition that is neither empty nor the agent's.
-    pub(super) fn require_own(&self, given: &Str) -> Result<(), LocalError> {
-        let own = &self.node.partition;
-        if given.is_empty() || given == own {
+    pub(super) fn require_agent_partition(&self, partition: &Str) -> Result<(), LocalError> {
+        let agent_partition = &self.node.partition;
+        if partition.is_empty() || partition == agent_partition {
             return Ok(());
         }
-        Err(LocalError::OtherPartition { given: given.clone(), own: own.clone() })
+        Err(LocalError::OtherPartition { given: partition.clone(), own: agent_partition.clone() })
     }
 
     /// Rejects a script check unless it is enabled. Scripts registered through the API need

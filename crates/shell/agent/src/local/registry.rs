@@ -9,9 +9,9 @@ use std::{
 
 use model::{
     CheckStatus, HealthCheck, NodeService, Str,
-    agent::{CheckDefinition, CheckKind, RowId},
+    agent::{CheckDefinition, CheckKind, ScopedId},
     catalog::{SERVICE_MAINTENANCE_PREFIX, SIDECAR_SUFFIX},
-    mesh::central_config::KnownEntries,
+    mesh::central_config::CachedEntries,
 };
 use tokio::time::Instant;
 
@@ -56,7 +56,7 @@ pub(super) struct NewCheck {
 
 /// The time of a change, and how long to defer syncing output-only updates (zero syncs at once).
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Moment {
+pub(super) struct ChangeTime {
     pub(super) now: Instant,
     pub(super) defer_output: Duration,
 }
@@ -65,14 +65,14 @@ pub(super) struct Moment {
 #[derive(Debug)]
 pub(super) struct Registry {
     pub(super) node_name: Str,
-    pub(super) services: BTreeMap<RowId, ServiceEntry>,
-    pub(super) checks: BTreeMap<RowId, CheckEntry>,
+    pub(super) services: BTreeMap<ScopedId, ServiceEntry>,
+    pub(super) checks: BTreeMap<ScopedId, CheckEntry>,
     /// Check IDs by service ID. Node-level checks are under an empty ID in the default namespace.
-    pub(super) by_service: BTreeMap<RowId, BTreeSet<RowId>>,
+    pub(super) by_service: BTreeMap<ScopedId, BTreeSet<ScopedId>>,
     /// Alias check IDs by target service.
-    pub(super) aliases: BTreeMap<RowId, BTreeSet<RowId>>,
+    pub(super) aliases: BTreeMap<ScopedId, BTreeSet<ScopedId>>,
     /// Central config entries to merge into proxies, if any.
-    pub(super) central: Option<KnownEntries>,
+    pub(super) central: Option<CachedEntries>,
     pub(super) tag_overrides: TagOverrides,
     /// Incremented on every change that must be synced to the catalog.
     version: u64,
@@ -106,21 +106,21 @@ impl Registry {
         std::mem::take(&mut self.deadlines_moved)
     }
 
-    pub(super) fn touch(&mut self) {
+    pub(super) fn bump_version(&mut self) {
         self.version += 1;
     }
 
     /// Inserts or replaces an instance, and copies its name and tags to its checks.
-    pub(super) fn put_service(&mut self, entry: ServiceEntry, moment: Moment) {
-        let id = RowId::of_service(&entry.row);
-        self.label_checks(&entry.row);
+    pub(super) fn put_service(&mut self, entry: ServiceEntry, moment: ChangeTime) {
+        let id = ScopedId::from_service(&entry.row);
+        self.copy_service_fields_to_checks(&entry.row);
         self.services.insert(id.clone(), entry);
-        self.touch();
+        self.bump_version();
         self.refresh_aliases(&id, moment);
     }
 
-    fn label_checks(&mut self, service: &NodeService) {
-        for check in self.by_service.get(&RowId::of_service(service)).into_iter().flatten() {
+    fn copy_service_fields_to_checks(&mut self, service: &NodeService) {
+        for check in self.by_service.get(&ScopedId::from_service(service)).into_iter().flatten() {
             let Some(entry) = self.checks.get_mut(check) else { continue };
             let row = &entry.row;
             if row.service_name != service.service || row.service_tags != service.tags {
@@ -133,7 +133,7 @@ impl Registry {
 
     /// Adopts the catalog's tags for an instance with `EnableTagOverride`, unless it was
     /// re-registered since the catalog was read.
-    pub(super) fn adopt_tags(&mut self, id: &RowId, tags: Vec<Str>) {
+    pub(super) fn adopt_tags(&mut self, id: &ScopedId, tags: Vec<Str>) {
         if self.tag_overrides.is_pending(id) {
             return;
         }
@@ -144,34 +144,34 @@ impl Registry {
         if entry.row.tags != tags {
             Arc::make_mut(&mut entry.row).tags = tags;
             let row = Arc::clone(&entry.row);
-            self.label_checks(&row);
+            self.copy_service_fields_to_checks(&row);
         }
     }
 
     /// Removes an instance with its checks and its sidecar. Returns the ids of everything that was
     /// removed.
-    pub(super) fn remove_service(&mut self, id: &RowId, moment: Moment) -> Removal {
-        let removal = self.removal_of(id);
+    pub(super) fn remove_service(&mut self, id: &ScopedId, moment: ChangeTime) -> Removal {
+        let removal = self.plan_removal(id);
         for check in &removal.checks {
             self.remove_check(check, moment);
         }
         for service in &removal.services {
             self.services.remove(service);
             self.tag_overrides.forget(service);
-            self.touch();
+            self.bump_version();
             self.refresh_aliases(service, moment);
         }
         removal
     }
 
     /// Returns the IDs that [`Self::remove_service`] would remove.
-    pub(super) fn removal_of(&self, id: &RowId) -> Removal {
+    pub(super) fn plan_removal(&self, id: &ScopedId) -> Removal {
         let mut removal = Removal::default();
         if !self.services.contains_key(id) {
             return removal;
         }
         removal.services.push(id.clone());
-        let sidecar = RowId::new(&id.namespace, &format!("{}{SIDECAR_SUFFIX}", id.id));
+        let sidecar = ScopedId::new(&id.namespace, &format!("{}{SIDECAR_SUFFIX}", id.id));
         if self.services.get(&sidecar).is_some_and(|entry| entry.sidecar) {
             removal.services.push(sidecar);
         }
@@ -188,18 +188,18 @@ impl Registry {
         &mut self,
         new: NewCheck,
         restored: Option<(Str, Str)>,
-        moment: Moment,
+        moment: ChangeTime,
     ) -> Option<Generation> {
         let NewCheck { mut row, definition, source } = new;
-        let id = RowId::of_check(&row);
-        let earlier = self.unlink_check(&id);
-        if let Some((status, output)) = restored.filter(|_| earlier.is_none()) {
+        let id = ScopedId::from_check(&row);
+        let previous = self.unlink_check(&id);
+        if let Some((status, output)) = restored.filter(|_| previous.is_none()) {
             row.status = status;
             row.output = output;
         }
         let mut entry = CheckEntry {
             row: Arc::new(row),
-            ttl: definition.as_ref().and_then(|definition| clock(definition, moment.now)),
+            ttl: definition.as_ref().and_then(|definition| ttl_clock(definition, moment.now)),
             definition: definition.map(Arc::new),
             source,
             generation: 0,
@@ -207,13 +207,13 @@ impl Registry {
             output_deferred_until: None,
         };
         // Compare the source too: a script may be allowed from a file but not from the API.
-        let is_same = |earlier: &&CheckEntry| {
-            earlier.definition == entry.definition && earlier.source == entry.source
+        let is_same = |previous: &&CheckEntry| {
+            previous.definition == entry.definition && previous.source == entry.source
         };
-        let same_runner = earlier.as_ref().filter(is_same);
+        let same_runner = previous.as_ref().filter(is_same);
         let next = match same_runner {
-            Some(earlier) => {
-                entry.generation = earlier.generation;
+            Some(previous) => {
+                entry.generation = previous.generation;
                 None
             }
             None => {
@@ -222,28 +222,29 @@ impl Registry {
                 Some(entry.generation)
             }
         };
-        if let Some(earlier) = &earlier {
+        if let Some(previous) = &previous {
             let row = Arc::make_mut(&mut entry.row);
-            row.status = earlier.row.status.clone();
-            row.output = earlier.row.output.clone();
-            entry.critical_since = earlier.critical_since;
+            row.status = previous.row.status.clone();
+            row.output = previous.row.output.clone();
+            entry.critical_since = previous.critical_since;
         }
-        let left = earlier.map(|earlier| RowId::of_service_of(&earlier.row));
-        let left = left.filter(|service| *service != RowId::of_service_of(&entry.row));
+        let previous_service = previous.map(|previous| ScopedId::from_check_service(&previous.row));
+        let previous_service =
+            previous_service.filter(|service| *service != ScopedId::from_check_service(&entry.row));
         self.link_check(id, entry, moment);
-        if let Some(service) = left {
+        if let Some(service) = previous_service {
             self.refresh_aliases(&service, moment);
         }
         next
     }
 
-    fn link_check(&mut self, id: RowId, entry: CheckEntry, moment: Moment) {
-        let service = RowId::of_service_of(&entry.row);
+    fn link_check(&mut self, id: ScopedId, entry: CheckEntry, moment: ChangeTime) {
+        let service = ScopedId::from_check_service(&entry.row);
         self.by_service.entry(service.clone()).or_default().insert(id.clone());
         let target = alias_target(&entry);
         self.deadlines_moved |= entry.ttl.is_some();
         self.checks.insert(id.clone(), entry);
-        self.touch();
+        self.bump_version();
         if let Some(target) = target {
             self.aliases.entry(target).or_default().insert(id.clone());
             self.refresh_alias(&id, moment);
@@ -252,9 +253,9 @@ impl Registry {
     }
 
     /// Removes a check from the table and both indexes.
-    fn unlink_check(&mut self, id: &RowId) -> Option<CheckEntry> {
+    fn unlink_check(&mut self, id: &ScopedId) -> Option<CheckEntry> {
         let entry = self.checks.remove(id)?;
-        unindex(&mut self.by_service, &RowId::of_service_of(&entry.row), id);
+        unindex(&mut self.by_service, &ScopedId::from_check_service(&entry.row), id);
         if let Some(target) = alias_target(&entry) {
             unindex(&mut self.aliases, &target, id);
         }
@@ -263,49 +264,54 @@ impl Registry {
 
     /// Resolves `id` to a check in `namespace`, falling back to node-level checks, which have no
     /// namespace.
-    pub(super) fn check_called(&self, namespace: &str, id: &str) -> Option<RowId> {
-        let own = RowId::new(namespace, id);
-        if self.checks.contains_key(&own) {
-            return Some(own);
+    pub(super) fn resolve_check_id(&self, namespace: &str, id: &str) -> Option<ScopedId> {
+        let namespaced = ScopedId::new(namespace, id);
+        if self.checks.contains_key(&namespaced) {
+            return Some(namespaced);
         }
-        let of_node = RowId::plain(id);
-        let entry = self.checks.get(&of_node)?;
-        entry.row.service_id.is_empty().then_some(of_node)
+        let node_level = ScopedId::in_default_namespace(id);
+        let entry = self.checks.get(&node_level)?;
+        entry.row.service_id.is_empty().then_some(node_level)
     }
 
     /// Removes a check. Returns `false` if it did not exist.
-    pub(super) fn remove_check(&mut self, id: &RowId, moment: Moment) -> bool {
+    pub(super) fn remove_check(&mut self, id: &ScopedId, moment: ChangeTime) -> bool {
         let Some(entry) = self.unlink_check(id) else { return false };
-        self.touch();
-        self.refresh_aliases(&RowId::of_service_of(&entry.row), moment);
+        self.bump_version();
+        self.refresh_aliases(&ScopedId::from_check_service(&entry.row), moment);
         true
     }
 
     /// Returns the checks that `replace-existing-checks` removes: all of the instance's except
-    /// `kept` and maintenance checks.
-    pub(super) fn replaced_checks(&self, service: &RowId, kept: &BTreeSet<RowId>) -> Vec<RowId> {
+    /// `retained` and maintenance checks.
+    pub(super) fn replaced_checks(
+        &self,
+        service: &ScopedId,
+        retained: &BTreeSet<ScopedId>,
+    ) -> Vec<ScopedId> {
         let checks = self.by_service.get(service).into_iter().flatten();
-        let goes =
-            |id: &&RowId| !kept.contains(*id) && !id.id.starts_with(SERVICE_MAINTENANCE_PREFIX);
-        checks.filter(goes).cloned().collect()
+        let is_replaced = |id: &&ScopedId| {
+            !retained.contains(*id) && !id.id.starts_with(SERVICE_MAINTENANCE_PREFIX)
+        };
+        checks.filter(is_replaced).cloned().collect()
     }
 
     /// Records a check's result. Output-only changes are synced later, except for the first output
     /// of a failing check.
-    pub(super) fn set_status(&mut self, id: &RowId, outcome: Outcome, moment: Moment) {
-        if let Some(service) = self.set_status_alone(id, outcome, moment) {
+    pub(super) fn set_status(&mut self, id: &ScopedId, outcome: Outcome, moment: ChangeTime) {
+        if let Some(service) = self.set_status_without_aliases(id, outcome, moment) {
             self.refresh_aliases(&service, moment);
         }
     }
 
     /// Like [`Self::set_status`], but does not update aliases. Returns the service whose health may
     /// have changed.
-    pub(super) fn set_status_alone(
+    pub(super) fn set_status_without_aliases(
         &mut self,
-        id: &RowId,
+        id: &ScopedId,
         outcome: Outcome,
-        moment: Moment,
-    ) -> Option<RowId> {
+        moment: ChangeTime,
+    ) -> Option<ScopedId> {
         let entry = self.checks.get_mut(id)?;
         let same_status = *entry.row.status == *outcome.status.as_str();
         let is_critical = outcome.status == CheckStatus::Critical;
@@ -323,11 +329,12 @@ impl Registry {
             return None;
         }
         // Sync the first output of a failing check immediately.
-        let explains = entry.row.output.is_empty() && outcome.status != CheckStatus::Passing;
+        let is_first_failure_output =
+            entry.row.output.is_empty() && outcome.status != CheckStatus::Passing;
         let row = Arc::make_mut(&mut entry.row);
         row.status = outcome.status.as_str().into();
         row.output = outcome.output.into();
-        if same_status && !explains && !moment.defer_output.is_zero() {
+        if same_status && !is_first_failure_output && !moment.defer_output.is_zero() {
             if entry.output_deferred_until.is_none() {
                 entry.output_deferred_until = moment.now.checked_add(moment.defer_output);
                 self.deadlines_moved = true;
@@ -336,29 +343,29 @@ impl Registry {
             entry.output_deferred_until = None;
             self.version += 1;
         }
-        Some(RowId::of_service_of(&entry.row))
+        Some(ScopedId::from_check_service(&entry.row))
     }
 
     /// Records a TTL update and restarts the TTL. Returns the TTL, or `None` for other kinds of
     /// check.
     pub(super) fn renew_ttl(
         &mut self,
-        id: &RowId,
+        id: &ScopedId,
         outcome: Outcome,
-        moment: Moment,
+        moment: ChangeTime,
     ) -> Option<Duration> {
-        let clock = self.checks.get_mut(id)?.ttl.as_mut()?;
+        let ttl_clock = self.checks.get_mut(id)?.ttl.as_mut()?;
         // An expired check regains a deadline. Otherwise the deadline only moves later.
-        self.deadlines_moved |= clock.deadline().is_none();
-        clock.renew(moment.now, &outcome.output);
-        let ttl = clock.ttl();
+        self.deadlines_moved |= ttl_clock.deadline().is_none();
+        ttl_clock.renew(moment.now, &outcome.output);
+        let ttl = ttl_clock.ttl();
         self.set_status(id, outcome, moment);
         Some(ttl)
     }
 
     /// Expires TTL checks and releases deferred outputs that are due at `moment`. Returns the next
     /// deadline.
-    pub(super) fn tick(&mut self, moment: Moment) -> Option<Instant> {
+    pub(super) fn tick(&mut self, moment: ChangeTime) -> Option<Instant> {
         let mut expired = Vec::new();
         let mut deferred_is_due = false;
         for (id, entry) in &mut self.checks {
@@ -371,7 +378,7 @@ impl Registry {
             }
         }
         if deferred_is_due {
-            self.touch();
+            self.bump_version();
         }
         for (id, outcome) in expired {
             self.set_status(&id, outcome, moment);
@@ -384,41 +391,43 @@ impl Registry {
     }
 
     /// Returns the services to reap, each with the check that has been critical for too long.
-    pub(super) fn overdue(&self, now: Instant) -> BTreeMap<RowId, RowId> {
-        let is_late = |entry: &CheckEntry| {
+    pub(super) fn overdue(&self, now: Instant) -> BTreeMap<ScopedId, ScopedId> {
+        let is_reapable = |entry: &CheckEntry| {
             let after = reap_after(entry.definition.as_deref()?)?;
             Some(is_overdue(entry.critical_since?, after, now))
         };
-        let late = self.checks.iter().filter(|(_, entry)| is_late(entry).unwrap_or_default());
-        let service_of =
-            |(id, entry): (&RowId, &CheckEntry)| (RowId::of_service_of(&entry.row), id.clone());
-        late.map(service_of).filter(|(service, _)| !service.id.is_empty()).collect()
+        let reapable =
+            self.checks.iter().filter(|(_, entry)| is_reapable(entry).unwrap_or_default());
+        let with_service = |(id, entry): (&ScopedId, &CheckEntry)| {
+            (ScopedId::from_check_service(&entry.row), id.clone())
+        };
+        reapable.map(with_service).filter(|(service, _)| !service.id.is_empty()).collect()
     }
 }
 
 /// The ids of a service and of everything that is removed with it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Removal {
-    pub(super) services: Vec<RowId>,
-    pub(super) checks: Vec<RowId>,
+    pub(super) services: Vec<ScopedId>,
+    pub(super) checks: Vec<ScopedId>,
 }
 
 /// Returns an alias check's target service. It is in the alias's namespace, unless a node-level
 /// alias names another.
-pub(super) fn alias_target(entry: &CheckEntry) -> Option<RowId> {
+pub(super) fn alias_target(entry: &CheckEntry) -> Option<ScopedId> {
     let definition = entry.definition.as_deref()?;
-    let of_node = entry.row.service_id.is_empty() && !definition.namespace.is_empty();
-    let namespace = if of_node { &definition.namespace } else { &entry.row.namespace };
-    let target = || RowId::new(namespace, &definition.alias_service);
+    let names_namespace = entry.row.service_id.is_empty() && !definition.namespace.is_empty();
+    let namespace = if names_namespace { &definition.namespace } else { &entry.row.namespace };
+    let target = || ScopedId::new(namespace, &definition.alias_service);
     (definition.kind() == Some(CheckKind::Alias)).then(target)
 }
 
-fn clock(definition: &CheckDefinition, now: Instant) -> Option<TtlClock> {
+fn ttl_clock(definition: &CheckDefinition, now: Instant) -> Option<TtlClock> {
     let ttl = definition.ttl.to_std().filter(|_| definition.kind() == Some(CheckKind::Ttl))?;
     Some(TtlClock::new(ttl, now))
 }
 
-fn unindex(index: &mut BTreeMap<RowId, BTreeSet<RowId>>, key: &RowId, id: &RowId) {
+fn unindex(index: &mut BTreeMap<ScopedId, BTreeSet<ScopedId>>, key: &ScopedId, id: &ScopedId) {
     if let Some(ids) = index.get_mut(key) {
         ids.remove(id);
         if ids.is_empty() {

@@ -16,7 +16,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use model::agent::RowId;
+use model::agent::ScopedId;
 
 pub(super) use self::file_name::file_name;
 pub(super) use self::load::Loaded;
@@ -25,7 +25,7 @@ use super::stored::{StoredCheck, StoredService, StoredState};
 /// Directory permissions: accessible only to the agent's user.
 const DIR_MODE: u32 = 0o700;
 const FILE_MODE: u32 = 0o600;
-const TEMPORARY: &str = "tmp";
+const TEMP_EXTENSION: &str = "tmp";
 
 /// The data directory could not be written or read.
 #[derive(Debug, thiserror::Error)]
@@ -44,11 +44,11 @@ pub struct StoreError {
 pub(super) enum Change {
     PutService(Box<StoredService>),
     PutCheck(Box<StoredCheck>),
-    RemoveService(RowId),
-    RemoveCheck(RowId),
+    RemoveService(ScopedId),
+    RemoveCheck(ScopedId),
     /// Removes the check's file but keeps its TTL state, because a configuration file now defines
     /// the check.
-    ForgetCheck(RowId),
+    ForgetCheck(ScopedId),
 }
 
 /// The directories of the registry.
@@ -61,7 +61,7 @@ pub(super) struct RegistryFiles {
 
 /// The writes and removals of a change, in crash-safe order.
 #[derive(Default)]
-struct Files {
+struct FileOps {
     puts: Vec<(PathBuf, Vec<u8>)>,
     removals: Vec<PathBuf>,
 }
@@ -73,8 +73,8 @@ impl RegistryFiles {
         let store =
             Self { services: data_dir.join("services"), states: checks.join("state"), checks };
         for directory in [&store.services, &store.checks, &store.states] {
-            let made = DirBuilder::new().recursive(true).mode(DIR_MODE).create(directory);
-            made.map_err(|reason| error("create", directory, reason))?;
+            let created = DirBuilder::new().recursive(true).mode(DIR_MODE).create(directory);
+            created.map_err(|reason| error("create", directory, reason))?;
         }
         Ok(store)
     }
@@ -83,17 +83,16 @@ impl RegistryFiles {
     pub(super) fn commit(&self, changes: &[Change]) -> Result<(), StoreError> {
         let files = self.files(changes)?;
         let mut directories = BTreeSet::new();
-        if let Err(error) =
-            files.puts.iter().try_for_each(|(path, bytes)| write_beside(path, bytes))
+        if let Err(error) = files.puts.iter().try_for_each(|(path, bytes)| write_temp(path, bytes))
         {
             for (path, _) in &files.puts {
                 // Errors are harmless: the next start removes the file.
-                let _ = fs::remove_file(beside(path));
+                let _ = fs::remove_file(temp_path(path));
             }
             return Err(error);
         }
         for (path, _) in &files.puts {
-            fs::rename(beside(path), path).map_err(|reason| error("replace", path, reason))?;
+            fs::rename(temp_path(path), path).map_err(|reason| error("replace", path, reason))?;
             directories.extend(path.parent());
         }
         for path in &files.removals {
@@ -104,16 +103,16 @@ impl RegistryFiles {
         directories.into_iter().try_for_each(sync_directory)
     }
 
-    fn files(&self, changes: &[Change]) -> Result<Files, StoreError> {
-        let (mut services, mut checks) = (Files::default(), Files::default());
+    fn files(&self, changes: &[Change]) -> Result<FileOps, StoreError> {
+        let (mut services, mut checks) = (FileOps::default(), FileOps::default());
         for change in changes {
             match change {
                 Change::PutService(service) => {
-                    let path = self.services.join(file_name(&RowId::of_service(&service.row)));
+                    let path = self.services.join(file_name(&ScopedId::from_service(&service.row)));
                     services.puts.push((path.clone(), encoded(&path, service.encode())?));
                 }
                 Change::PutCheck(check) => {
-                    let path = self.checks.join(file_name(&RowId::of_check(&check.row)));
+                    let path = self.checks.join(file_name(&ScopedId::from_check(&check.row)));
                     checks.puts.push((path.clone(), encoded(&path, check.encode())?));
                 }
                 Change::RemoveService(id) => {
@@ -128,7 +127,7 @@ impl RegistryFiles {
         }
         checks.puts.append(&mut services.puts);
         services.removals.append(&mut checks.removals);
-        Ok(Files { puts: checks.puts, removals: services.removals })
+        Ok(FileOps { puts: checks.puts, removals: services.removals })
     }
 
     /// Persists a TTL check's state. Updates are frequent, so there is no fsync: the state survives
@@ -136,15 +135,15 @@ impl RegistryFiles {
     pub(super) fn put_state(&self, state: &StoredState) -> Result<(), StoreError> {
         let path = self.states.join(file_name(&state.id()));
         let bytes = encoded(&path, serde_json::to_vec(state))?;
-        write(&beside(&path), &bytes, false)?;
-        fs::rename(beside(&path), &path).map_err(|reason| error("replace", &path, reason))
+        write(&temp_path(&path), &bytes, false)?;
+        fs::rename(temp_path(&path), &path).map_err(|reason| error("replace", &path, reason))
     }
 }
 
 /// Replaces one file atomically and durably.
 pub(super) fn replace_file(path: &Path, bytes: &[u8]) -> Result<(), StoreError> {
-    write_beside(path, bytes)?;
-    fs::rename(beside(path), path).map_err(|reason| error("replace", path, reason))?;
+    write_temp(path, bytes)?;
+    fs::rename(temp_path(path), path).map_err(|reason| error("replace", path, reason))?;
     path.parent().map_or(Ok(()), sync_directory)
 }
 
@@ -156,23 +155,23 @@ fn error(action: &'static str, path: &Path, reason: io::Error) -> StoreError {
     StoreError { action, path: path.to_owned(), reason }
 }
 
-fn beside(path: &Path) -> PathBuf {
-    path.with_added_extension(TEMPORARY)
+fn temp_path(path: &Path) -> PathBuf {
+    path.with_added_extension(TEMP_EXTENSION)
 }
 
-fn write_beside(path: &Path, bytes: &[u8]) -> Result<(), StoreError> {
-    write(&beside(path), bytes, true)
+fn write_temp(path: &Path, bytes: &[u8]) -> Result<(), StoreError> {
+    write(&temp_path(path), bytes, true)
 }
 
 fn write(path: &Path, bytes: &[u8], sync: bool) -> Result<(), StoreError> {
-    let written = || {
+    let try_write = || {
         let mut options = OpenOptions::new();
         let mut file =
             options.write(true).create(true).truncate(true).mode(FILE_MODE).open(path)?;
         file.write_all(bytes)?;
         if sync { file.sync_all() } else { Ok(()) }
     };
-    written().map_err(|reason| error("write", path, reason))
+    try_write().map_err(|reason| error("write", path, reason))
 }
 
 /// Removes a file. Returns `false` if it did not exist.

@@ -5,25 +5,27 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use model::{CheckStatus, agent::RowId};
+use model::{CheckStatus, agent::ScopedId};
 
 use super::{Local, LocalError, shared::Shared, stored::StoredState};
-use crate::checks::{Generation, Outcome, Sink, bounded, bounded_ttl, output_limit};
+use crate::checks::{
+    Generation, Outcome, Sink, output_limit, truncate_output, truncate_ttl_output,
+};
 
 /// Allowance beyond the output limit for a runner's truncation and timeout notices, in bytes.
-const REMARKS: usize = 128;
+const NOTICE_BYTES: usize = 128;
 
 /// Sink for runner results. Holds only a weak reference to the registry.
-pub(super) struct Reports(Weak<Shared>);
+pub(super) struct RegistrySink(Weak<Shared>);
 
-impl Reports {
-    pub(super) fn of(shared: &Arc<Shared>) -> Arc<Self> {
+impl RegistrySink {
+    pub(super) fn new(shared: &Arc<Shared>) -> Arc<Self> {
         Arc::new(Self(Arc::downgrade(shared)))
     }
 }
 
-impl Sink for Reports {
-    fn report(&self, id: &RowId, generation: Generation, outcome: Outcome) {
+impl Sink for RegistrySink {
+    fn report(&self, id: &ScopedId, generation: Generation, outcome: Outcome) {
         if let Some(shared) = self.0.upgrade() {
             shared.update_check(id, Some(generation), outcome);
         }
@@ -34,7 +36,7 @@ impl Local {
     /// Records a check's result, truncating its output. Ignores unknown checks, which may have been
     /// removed while running.
     pub fn update_check(&self, namespace: &str, id: &str, outcome: Outcome) {
-        if let Some(id) = self.shared.with(|state| state.check_called(namespace, id)) {
+        if let Some(id) = self.shared.with_registry(|state| state.resolve_check_id(namespace, id)) {
             self.shared.update_check(&id, None, outcome);
         }
     }
@@ -53,8 +55,8 @@ impl Local {
     ) -> Result<(), LocalError> {
         let id = self
             .shared
-            .with(|state| state.check_called(namespace, id))
-            .ok_or_else(|| LocalError::UnknownCheck(RowId::new(namespace, id)))?;
+            .with_registry(|state| state.resolve_check_id(namespace, id))
+            .ok_or_else(|| LocalError::UnknownCheck(ScopedId::new(namespace, id)))?;
         let ttl = self.shared.renew(&id, status, output)?;
         if self.shared.settings.data_dir.is_none() {
             return Ok(());
@@ -70,27 +72,34 @@ impl Local {
 }
 
 impl Shared {
-    fn update_check(&self, id: &RowId, generation: Option<Generation>, outcome: Outcome) {
-        let moment = self.moment();
-        self.with(|state| {
+    fn update_check(&self, id: &ScopedId, generation: Option<Generation>, outcome: Outcome) {
+        let moment = self.change_time();
+        self.with_registry(|state| {
             let Some(entry) = state.checks.get(id) else { return };
             // Ignore late results from a replaced runner.
             if generation.is_some_and(|generation| generation != entry.generation) {
                 return;
             }
             // Runners enforce the limit themselves, but may add a truncation notice.
-            let limit = self.limit(entry.definition.as_deref()).saturating_add(REMARKS);
-            let outcome = Outcome { output: bounded(outcome.output, limit), ..outcome };
+            let max_output =
+                self.max_output(entry.definition.as_deref()).saturating_add(NOTICE_BYTES);
+            let outcome =
+                Outcome { output: truncate_output(outcome.output, max_output), ..outcome };
             state.set_status(id, outcome, moment);
         });
     }
 
     /// Applies a TTL update in memory and returns the TTL.
-    fn renew(&self, id: &RowId, status: CheckStatus, output: &str) -> Result<Duration, LocalError> {
-        let moment = self.moment();
-        self.with(|state| {
+    fn renew(
+        &self,
+        id: &ScopedId,
+        status: CheckStatus,
+        output: &str,
+    ) -> Result<Duration, LocalError> {
+        let moment = self.change_time();
+        self.with_registry(|state| {
             let entry = state.checks.get(id).ok_or_else(|| LocalError::UnknownCheck(id.clone()))?;
-            let output = bounded_ttl(output, self.limit(entry.definition.as_deref()));
+            let output = truncate_ttl_output(output, self.max_output(entry.definition.as_deref()));
             let ttl = state.renew_ttl(id, Outcome { status, output }, moment);
             ttl.ok_or_else(|| LocalError::NoTtl(id.clone()))
         })
@@ -98,17 +107,17 @@ impl Shared {
 
     /// Returns the state to persist. Reads it from memory, so that concurrent updates end up the
     /// same on disk.
-    fn last_report(&self, id: &RowId, ttl: Duration) -> Option<StoredState> {
-        let row = self.with(|state| Some(Arc::clone(&state.checks.get(id)?.row)))?;
+    fn last_report(&self, id: &ScopedId, ttl: Duration) -> Option<StoredState> {
+        let row = self.with_registry(|state| Some(Arc::clone(&state.checks.get(id)?.row)))?;
         let expires = unix_now().saturating_add(i64::try_from(ttl.as_secs()).unwrap_or(i64::MAX));
         let (status, output) = (row.status.clone(), row.output.clone());
         let (namespace, check_id) = (id.namespace.clone(), id.id.clone());
         Some(StoredState { check_id, namespace, status, output, expires })
     }
 
-    fn limit(&self, definition: Option<&model::agent::CheckDefinition>) -> usize {
-        let limit = self.settings.checks.output_max_size;
-        definition.map_or(limit, |definition| output_limit(definition, limit))
+    fn max_output(&self, definition: Option<&model::agent::CheckDefinition>) -> usize {
+        let max_output = self.settings.checks.output_max_size;
+        definition.map_or(max_output, |definition| output_limit(definition, max_output))
     }
 }
 
@@ -134,11 +143,12 @@ mod tests {
             let definition = CheckDefinition::decode(&body).unwrap();
             local.register_check(definition, Source::Api).await.unwrap();
         }
-        let sink = Reports::of(&local.shared);
-        let status = || local.checks(DEFAULT)[&RowId::plain("c")].status.to_string();
-        sink.report(&RowId::plain("c"), 1, Outcome::passing("of the first"));
+        let sink = RegistrySink::new(&local.shared);
+        let status =
+            || local.checks(DEFAULT)[&ScopedId::in_default_namespace("c")].status.to_string();
+        sink.report(&ScopedId::in_default_namespace("c"), 1, Outcome::passing("of the first"));
         assert_eq!(status(), "critical");
-        sink.report(&RowId::plain("c"), 2, Outcome::passing("of the second"));
+        sink.report(&ScopedId::in_default_namespace("c"), 2, Outcome::passing("of the second"));
         assert_eq!(status(), "passing");
     }
 }

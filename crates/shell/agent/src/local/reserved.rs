@@ -5,7 +5,7 @@
 
 use model::{
     NodeService,
-    agent::RowId,
+    agent::ScopedId,
     catalog::{CONSUL, ReservedCheckId},
     tenancy::DEFAULT,
 };
@@ -14,7 +14,8 @@ use super::registry::{CheckEntry, Registry};
 
 /// Returns `true` if the row has the ID of the server's own instance.
 pub(crate) fn has_server_id(row: &NodeService, partition: &str) -> bool {
-    partition == DEFAULT && RowId::of_service(row).is_alike(&RowId::plain(CONSUL))
+    partition == DEFAULT
+        && ScopedId::from_service(row).eq_ignore_case(&ScopedId::in_default_namespace(CONSUL))
 }
 
 /// Returns `true` if a service other than `consul` has the ID of the server's instance.
@@ -25,13 +26,13 @@ pub(super) fn misuses_server_id(row: &NodeService) -> bool {
 /// Returns `true` if a user-defined check has a reserved ID. Only maintenance checks lack a
 /// definition.
 fn misuses_check_id(check: &CheckEntry) -> bool {
-    check.definition.is_some() && ReservedCheckId::of(&check.row.check_id).is_some()
+    check.definition.is_some() && ReservedCheckId::detect(&check.row.check_id).is_some()
 }
 
 impl Registry {
     /// Returns `true` if the check may be written to the catalog.
     pub(super) fn is_published(&self, check: &CheckEntry) -> bool {
-        let service = self.services.get(&RowId::of_service_of(&check.row));
+        let service = self.services.get(&ScopedId::from_check_service(&check.row));
         !misuses_check_id(check) && !service.is_some_and(|entry| misuses_server_id(&entry.row))
     }
 

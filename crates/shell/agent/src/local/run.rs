@@ -2,13 +2,13 @@
 
 use std::{sync::Arc, time::Duration};
 
-use model::agent::RowId;
+use model::agent::ScopedId;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Catalog, Local, LocalError, central::follow, registry_files::Change, shared::Disk,
-    sync::keep_in_sync,
+    Catalog, Local, LocalError, central::watch_central_config, registry_files::Change,
+    shared::Disk, sync::keep_in_sync,
 };
 
 /// Interval between scans for services that have been critical for too long.
@@ -24,8 +24,8 @@ impl Local {
         tokio::select! {
             () = stop.cancelled() => {}
             () = keep_in_sync(self, &*catalog) => {}
-            () = follow(self, &*catalog) => {}
-            () = self.keep_time() => {}
+            () = watch_central_config(self, &*catalog) => {}
+            () = self.run_timers() => {}
         }
         self.shared.runners.drain().await;
     }
@@ -36,26 +36,26 @@ impl Local {
             // Drop unclaimed TTL states, so that they cannot apply to a later check with the same
             // ID.
             disk.reports.clear();
-            let orphans: Vec<_> = std::mem::take(&mut disk.waiting);
+            let orphans: Vec<_> = std::mem::take(&mut disk.orphaned_checks);
             let Some(store) = disk.store.as_ref().filter(|_| !orphans.is_empty()) else {
                 return Ok(());
             };
             for check in &orphans {
                 let (id, service) =
-                    (RowId::of_check(&check.row), RowId::of_service_of(&check.row));
+                    (ScopedId::from_check(&check.row), ScopedId::from_check_service(&check.row));
                 tracing::warn!(check = %id, %service, "check dropped: its service is not registered");
             }
-            let gone = orphans.iter().map(|check| Change::RemoveCheck(RowId::of_check(&check.row)));
-            Ok(store.commit(&gone.collect::<Vec<_>>())?)
+            let removals = orphans.iter().map(|check| Change::RemoveCheck(ScopedId::from_check(&check.row)));
+            Ok(store.commit(&removals.collect::<Vec<_>>())?)
         })
         .await
     }
 
-    async fn keep_time(&self) {
+    async fn run_timers(&self) {
         let mut reap_at = Instant::now() + REAP_INTERVAL;
         loop {
-            let moment = self.shared.moment();
-            let next = self.shared.with(|state| state.tick(moment));
+            let moment = self.shared.change_time();
+            let next = self.shared.with_registry(|state| state.tick(moment));
             if moment.now >= reap_at {
                 self.reap(moment.now).await;
                 reap_at = Instant::now() + REAP_INTERVAL;
@@ -69,7 +69,7 @@ impl Local {
     }
 
     async fn reap(&self, now: Instant) {
-        for (service, check) in self.shared.with(|state| state.overdue(now)) {
+        for (service, check) in self.shared.with_registry(|state| state.overdue(now)) {
             match self.deregister_service(&service.namespace, &service.id).await {
                 Ok(()) => {
                     tracing::info!(%service, %check, "deregistered: the check has been critical for too long");

@@ -2,7 +2,7 @@
 
 use std::{fmt, ops::RangeInclusive, path::PathBuf};
 
-use config::CheckRules;
+use config::CheckSettings;
 use model::Node;
 
 /// The settings, given once when the registry is opened.
@@ -14,7 +14,7 @@ pub struct Settings {
     /// Directory for persisted registrations. `None` keeps them in memory only.
     pub data_dir: Option<PathBuf>,
     /// Script permissions and output limits for checks.
-    pub checks: CheckRules,
+    pub checks: CheckSettings,
     /// Port range for sidecars registered without a port. `None` rejects such sidecars.
     pub sidecar_ports: Option<RangeInclusive<u16>>,
     /// Enables merging of central config entries into proxies.
@@ -40,8 +40,8 @@ impl Source {
     }
 
     /// Parses the persisted name, which is empty in files from old releases.
-    pub(super) fn parse(word: &str) -> Option<Self> {
-        match word {
+    pub(super) fn parse(name: &str) -> Option<Self> {
+        match name {
             "remote" | "" => Some(Self::Api),
             "local" => Some(Self::File),
             _ => None,

@@ -4,8 +4,8 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use model::{
     HealthCheck, Node, NodeService,
-    agent::{AgentService, RowId},
-    tenancy::covers,
+    agent::{AgentService, ScopedId},
+    tenancy::namespace_matches,
 };
 use parking_lot::Mutex;
 use tokio::{
@@ -15,7 +15,7 @@ use tokio::{
 
 use super::{
     LocalError, Settings,
-    registry::{Moment, Registry},
+    registry::{ChangeTime, Registry},
     registry_files::RegistryFiles,
     stored::{StoredCheck, StoredState},
 };
@@ -51,9 +51,9 @@ pub(super) struct Disk {
     /// `None` if everything is kept in memory.
     pub(super) store: Option<RegistryFiles>,
     /// Persisted states of TTL checks that have not been re-registered yet.
-    pub(super) reports: BTreeMap<RowId, StoredState>,
+    pub(super) reports: BTreeMap<ScopedId, StoredState>,
     /// Persisted checks whose service is not registered yet; a configuration file may define it.
-    pub(super) waiting: Vec<StoredCheck>,
+    pub(super) orphaned_checks: Vec<StoredCheck>,
 }
 
 impl Shared {
@@ -71,15 +71,15 @@ impl Shared {
     }
 
     /// Runs `work` under the registry lock and notifies subscribers of any change.
-    pub(super) fn with<T>(&self, work: impl FnOnce(&mut Registry) -> T) -> T {
+    pub(super) fn with_registry<T>(&self, work: impl FnOnce(&mut Registry) -> T) -> T {
         let mut state = self.state.lock();
         let result = work(&mut state);
         let version = state.version();
         // Sent under the lock, so that versions arrive in order.
-        self.changes.send_if_modified(|told| {
-            let news = *told != version;
-            *told = version;
-            news
+        self.changes.send_if_modified(|published| {
+            let changed = *published != version;
+            *published = version;
+            changed
         });
         if state.take_deadlines_moved() {
             self.deadlines.notify_one();
@@ -89,15 +89,15 @@ impl Shared {
 
     /// Returns the current time with an output deferral of 0.5 to 1.5 times the configured
     /// interval. The jitter keeps nodes that started together from writing together.
-    pub(super) fn moment(&self) -> Moment {
+    pub(super) fn change_time(&self) -> ChangeTime {
         let interval = self.settings.checks.update_interval;
         let defer_output = interval.mul_f64(0.5 + rand::random::<f64>());
-        Moment { now: Instant::now(), defer_output }
+        ChangeTime { now: Instant::now(), defer_output }
     }
 }
 
 impl Local {
-    pub(super) fn of(shared: Arc<Shared>, disk: Disk) -> Self {
+    pub(super) fn from_parts(shared: Arc<Shared>, disk: Disk) -> Self {
         Self { shared, disk: Arc::new(AsyncMutex::new(disk)) }
     }
 
@@ -109,8 +109,8 @@ impl Local {
     ) -> Result<T, LocalError> {
         let shared = Arc::clone(&self.shared);
         let mut disk = Arc::clone(&self.disk).lock_owned().await;
-        let done = tokio::task::spawn_blocking(move || work(&shared, &mut disk)).await;
-        done.unwrap_or(Err(LocalError::Stopping))
+        let result = tokio::task::spawn_blocking(move || work(&shared, &mut disk)).await;
+        result.unwrap_or(Err(LocalError::Stopping))
     }
 
     /// Returns the node that owns these services and checks.
@@ -120,55 +120,60 @@ impl Local {
 
     /// Returns the instances of a namespace (or of [all](model::tenancy::ALL_NAMESPACES)), for
     /// `/v1/agent/services`.
-    pub fn services(&self, namespace: &str) -> BTreeMap<RowId, AgentService> {
+    pub fn services(&self, namespace: &str) -> BTreeMap<ScopedId, AgentService> {
         let datacenter = &self.shared.node.datacenter;
-        self.shared.with(|state| {
-            let services = state.services.iter().filter(|(id, _)| covers(namespace, &id.namespace));
-            services.map(|(id, entry)| (id.clone(), state.printed(entry, datacenter))).collect()
+        self.shared.with_registry(|state| {
+            let services =
+                state.services.iter().filter(|(id, _)| namespace_matches(namespace, &id.namespace));
+            services
+                .map(|(id, entry)| (id.clone(), state.to_agent_service(entry, datacenter)))
+                .collect()
         })
     }
 
     /// Returns an instance with its content hash, for `/v1/agent/service/:id`.
     pub fn service(&self, namespace: &str, id: &str) -> Option<AgentService> {
-        let id = RowId::new(namespace, id);
+        let id = ScopedId::new(namespace, id);
         let datacenter = &self.shared.node.datacenter;
-        let printed =
-            |state: &mut Registry| Some(state.printed(state.services.get(&id)?, datacenter));
-        Some(self.shared.with(printed)?.hashed())
+        let lookup = |state: &mut Registry| {
+            Some(state.to_agent_service(state.services.get(&id)?, datacenter))
+        };
+        Some(self.shared.with_registry(lookup)?.with_content_hash())
     }
 
     /// Returns the checks of a namespace (or of [all](model::tenancy::ALL_NAMESPACES)), for
     /// `/v1/agent/checks`. Node-level checks are in the default namespace.
-    pub fn checks(&self, namespace: &str) -> BTreeMap<RowId, Arc<HealthCheck>> {
+    pub fn checks(&self, namespace: &str) -> BTreeMap<ScopedId, Arc<HealthCheck>> {
         let rows = |state: &mut Registry| {
-            let checks = state.checks.iter().filter(|(id, _)| covers(namespace, &id.namespace));
+            let checks =
+                state.checks.iter().filter(|(id, _)| namespace_matches(namespace, &id.namespace));
             checks.map(|(id, entry)| (id.clone(), Arc::clone(&entry.row))).collect()
         };
-        self.shared.with(rows)
+        self.shared.with_registry(rows)
     }
 
     /// Looks up a check in `namespace`, falling back to node-level checks, which have no namespace.
-    pub fn check_called(&self, namespace: &str, id: &str) -> Option<Arc<HealthCheck>> {
-        self.shared.with(|state| {
-            let id = state.check_called(namespace, id)?;
+    pub fn find_check(&self, namespace: &str, id: &str) -> Option<Arc<HealthCheck>> {
+        self.shared.with_registry(|state| {
+            let id = state.resolve_check_id(namespace, id)?;
             Some(Arc::clone(&state.checks.get(&id)?.row))
         })
     }
 
     /// Returns the instances whose ID equals `id` ignoring case, and which therefore share a
     /// catalog row.
-    pub fn services_alike(&self, id: &RowId) -> Vec<Arc<NodeService>> {
-        self.shared.with(|state| {
-            let alike = state.services.iter().filter(|(other, _)| other.is_alike(id));
-            alike.map(|(_, entry)| Arc::clone(&entry.row)).collect()
+    pub fn services_ignoring_case(&self, id: &ScopedId) -> Vec<Arc<NodeService>> {
+        self.shared.with_registry(|state| {
+            let matching = state.services.iter().filter(|(other, _)| other.eq_ignore_case(id));
+            matching.map(|(_, entry)| Arc::clone(&entry.row)).collect()
         })
     }
 
-    /// Like [`Self::services_alike`], for checks.
-    pub fn checks_alike(&self, id: &RowId) -> Vec<Arc<HealthCheck>> {
-        self.shared.with(|state| {
-            let alike = state.checks.iter().filter(|(other, _)| other.is_alike(id));
-            alike.map(|(_, entry)| Arc::clone(&entry.row)).collect()
+    /// Like [`Self::services_ignoring_case`], for checks.
+    pub fn checks_ignoring_case(&self, id: &ScopedId) -> Vec<Arc<HealthCheck>> {
+        self.shared.with_registry(|state| {
+            let matching = state.checks.iter().filter(|(other, _)| other.eq_ignore_case(id));
+            matching.map(|(_, entry)| Arc::clone(&entry.row)).collect()
         })
     }
 

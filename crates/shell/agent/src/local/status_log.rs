@@ -1,28 +1,30 @@
 //! Logging of check status transitions.
 
-use model::{CheckStatus, agent::RowId};
+use model::{CheckStatus, agent::ScopedId};
 
 use crate::checks::Outcome;
 
 /// Maximum number of output characters in a log line.
-const LONGEST: usize = 300;
+const MAX_OUTPUT_CHARS: usize = 300;
 
 /// Logs the new status of check `id`.
-pub(super) fn report(id: &RowId, outcome: &Outcome) {
-    let why = on_one_line(&outcome.output);
+pub(super) fn report(id: &ScopedId, outcome: &Outcome) {
+    let output = to_single_line(&outcome.output);
     match outcome.status {
         CheckStatus::Critical => {
-            tracing::warn!(check = %id, output = why, "Check is now critical");
+            tracing::warn!(check = %id, output = output, "Check is now critical");
         }
-        CheckStatus::Warning => tracing::warn!(check = %id, output = why, "Check is now warning"),
+        CheckStatus::Warning => {
+            tracing::warn!(check = %id, output = output, "Check is now warning")
+        }
         _ => tracing::info!(check = %id, "Check is now passing"),
     }
 }
 
 /// Collapses whitespace and truncates the text for logging.
-fn on_one_line(text: &str) -> String {
+fn to_single_line(text: &str) -> String {
     let joined = text.split_whitespace().collect::<Vec<_>>().join(" ");
-    match joined.char_indices().nth(LONGEST) {
+    match joined.char_indices().nth(MAX_OUTPUT_CHARS) {
         Some((end, _)) => format!("{}...", &joined[..end]),
         None => joined,
     }
@@ -35,11 +37,11 @@ mod tests {
     #[test]
     fn collapses_and_truncates_output() {
         assert_eq!(
-            on_one_line("HTTP GET x: 500\n\n  Output: oh\r\n"),
+            to_single_line("HTTP GET x: 500\n\n  Output: oh\r\n"),
             "HTTP GET x: 500 Output: oh"
         );
-        let long = on_one_line(&"\u{e9}".repeat(LONGEST + 1));
-        assert_eq!(long, "\u{e9}".repeat(LONGEST) + "...");
-        assert_eq!(on_one_line(&"x".repeat(LONGEST)), "x".repeat(LONGEST));
+        let long = to_single_line(&"\u{e9}".repeat(MAX_OUTPUT_CHARS + 1));
+        assert_eq!(long, "\u{e9}".repeat(MAX_OUTPUT_CHARS) + "...");
+        assert_eq!(to_single_line(&"x".repeat(MAX_OUTPUT_CHARS)), "x".repeat(MAX_OUTPUT_CHARS));
     }
 }

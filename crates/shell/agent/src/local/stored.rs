@@ -3,7 +3,7 @@
 
 use model::{
     HealthCheck, NodeService, Str,
-    agent::{CheckDefinition, RowId},
+    agent::{CheckDefinition, ScopedId},
     tenancy::{DEFAULT, default_name},
 };
 use serde::{Deserialize, Serialize};
@@ -46,8 +46,8 @@ pub(super) struct StoredState {
 }
 
 impl StoredState {
-    pub(super) fn id(&self) -> RowId {
-        RowId { namespace: self.namespace.clone(), id: self.check_id.clone() }
+    pub(super) fn id(&self) -> ScopedId {
+        ScopedId { namespace: self.namespace.clone(), id: self.check_id.clone() }
     }
 }
 
@@ -57,7 +57,7 @@ fn is_default(namespace: &Str) -> bool {
 
 /// Reason for skipping a file.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Damage {
+pub(super) enum DecodeError {
     #[error("it cannot be read: {0}")]
     Io(#[from] std::io::Error),
     #[error("invalid content: {0}")]
@@ -102,7 +102,7 @@ impl StoredService {
         })
     }
 
-    pub(super) fn decode(bytes: &[u8]) -> Result<Self, Damage> {
+    pub(super) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let file: ServiceFile<NodeService> = serde_json::from_slice(bytes)?;
         let mut row = file.service;
         row.fill_default_port();
@@ -110,11 +110,11 @@ impl StoredService {
             row.id = row.service.clone();
         }
         if row.id.is_empty() {
-            return Err(Damage::NoId);
+            return Err(DecodeError::NoId);
         }
         Ok(Self {
             row,
-            source: Source::parse(&file.source).ok_or(Damage::Source(file.source))?,
+            source: Source::parse(&file.source).ok_or(DecodeError::Source(file.source))?,
             sidecar: file.locally_registered_as_sidecar,
             has_empty_tags: file.has_empty_tags,
         })
@@ -130,7 +130,7 @@ impl StoredCheck {
         })
     }
 
-    pub(super) fn decode(bytes: &[u8]) -> Result<Self, Damage> {
+    pub(super) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut file: CheckFile<HealthCheck> = serde_json::from_slice(bytes)?;
         if file.check.service_id.is_empty() {
             // Node-level checks have no namespace. Normalize it here, because the file name depends
@@ -138,12 +138,12 @@ impl StoredCheck {
             file.check.namespace = default_name();
         }
         if file.check.check_id.is_empty() {
-            return Err(Damage::NoId);
+            return Err(DecodeError::NoId);
         }
         Ok(Self {
             row: file.check,
             definition: file.chk_type.as_ref().map(CheckDefinition::from_stored).transpose()?,
-            source: Source::parse(&file.source).ok_or(Damage::Source(file.source))?,
+            source: Source::parse(&file.source).ok_or(DecodeError::Source(file.source))?,
         })
     }
 }
@@ -221,10 +221,10 @@ mod tests {
         }
 
         #[test]
-        fn rejects_truncated_files(cut in 0..120usize) {
+        fn rejects_truncated_files(length in 0..120usize) {
             let row = NodeService::new("web".into(), "web".into());
             let bytes = StoredService { row, source: Source::Api, sidecar: false, has_empty_tags: false }.encode().unwrap();
-            prop_assert!(StoredService::decode(&bytes[..cut]).is_err());
+            prop_assert!(StoredService::decode(&bytes[..length]).is_err());
         }
     }
 }

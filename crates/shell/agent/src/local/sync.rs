@@ -4,58 +4,61 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use futures_util::{StreamExt, stream};
-use model::{Node, agent::RowId, catalog::Registration};
-use state::{Command, Refusal};
+use model::{Node, agent::ScopedId, catalog::Registration};
+use state::{ApplyError, Command};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{
-    Catalog, Local, central::wanted, diff, diff::node_command, tag_override::TagOverrides,
+    Catalog, Local, central::desired_state, diff, diff::node_command, tag_override::TagOverrides,
 };
 
 /// Maximum interval between full syncs.
-const FULL_PASS: Duration = Duration::from_secs(60);
-/// Randomized fraction of [`FULL_PASS`], so that nodes that started together do not sync together.
+const FULL_SYNC_INTERVAL: Duration = Duration::from_secs(60);
+/// Randomized fraction of [`FULL_SYNC_INTERVAL`], so that nodes that started together do not sync together.
 const STAGGER: f64 = 0.25;
 /// Minimum delay after a failure. A local change cuts the backoff short, but not below this.
-const RETRY: Duration = Duration::from_millis(250);
-const LONGEST_RETRY: Duration = Duration::from_secs(15);
+const MIN_BACKOFF: Duration = Duration::from_millis(250);
+const MAX_BACKOFF: Duration = Duration::from_secs(15);
 /// Polling interval while the agent's partition is missing.
 const PARTITION_POLL: Duration = Duration::from_secs(1);
 /// Maximum number of commands in flight. The Raft log batches them.
-const AT_ONCE: usize = 8;
+const MAX_IN_FLIGHT: usize = 8;
 
 /// Keeps the catalog in sync with the local registry. Never returns.
 pub(super) async fn keep_in_sync(local: &Local, catalog: &impl Catalog) {
     let mut changes = local.shared.changes.subscribe();
     // Rejected commands are not retried until the next full sync, because the catalog has to change
     // first.
-    let mut refused = Vec::new();
-    let mut settled = false;
+    let mut rejected_commands = Vec::new();
+    let mut node_registered = false;
     let mut failures = 0;
-    let mut full_at = Instant::now();
+    let mut next_full_sync = Instant::now();
     loop {
         changes.mark_unchanged();
-        if Instant::now() >= full_at {
-            refused.clear();
-            full_at = Instant::now() + FULL_PASS.mul_f64(1.0 - STAGGER * rand::random::<f64>());
+        if Instant::now() >= next_full_sync {
+            rejected_commands.clear();
+            next_full_sync =
+                Instant::now() + FULL_SYNC_INTERVAL.mul_f64(1.0 - STAGGER * rand::random::<f64>());
         }
-        let wake = match step(local, catalog, &mut settled, &mut refused).await {
+        let wake = match sync_once(local, catalog, &mut node_registered, &mut rejected_commands)
+            .await
+        {
             Ok(version) => {
                 local.shared.synced.send_replace(version);
                 failures = 0;
-                full_at
+                next_full_sync
             }
-            Err(Failure::NoPartition) => {
+            Err(SyncError::NoPartition) => {
                 wait_for_partition(local, catalog).await;
-                settled = false;
+                node_registered = false;
                 continue;
             }
-            Err(Failure::Later(error)) => {
+            Err(SyncError::Transient(error)) => {
                 tracing::warn!(%error, "failed to sync local services and checks to the catalog; will retry");
                 let wait = retry_after(failures, rand::random());
                 failures = failures.saturating_add(1);
-                sleep(RETRY).await;
-                Instant::now() + wait.saturating_sub(RETRY)
+                sleep(MIN_BACKOFF).await;
+                Instant::now() + wait.saturating_sub(MIN_BACKOFF)
             }
         };
         tokio::select! {
@@ -81,62 +84,62 @@ async fn wait_for_partition(local: &Local, catalog: &impl Catalog) {
 }
 
 /// Reason for an incomplete sync.
-enum Failure {
+enum SyncError {
     /// The agent's partition does not exist.
     NoPartition,
     /// A transient failure, with its cause.
-    Later(String),
+    Transient(String),
 }
 
-impl From<String> for Failure {
+impl From<String> for SyncError {
     fn from(reason: String) -> Self {
-        Self::Later(reason)
+        Self::Transient(reason)
     }
 }
 
-/// Returns the backoff after `failures` earlier consecutive failures. `chance` is between 0 and 1.
-fn retry_after(failures: u32, chance: f64) -> Duration {
-    let doubled = RETRY.saturating_mul(2u32.saturating_pow(failures.min(16)));
-    doubled.min(LONGEST_RETRY).mul_f64(0.75 + 0.25 * chance).max(RETRY)
+/// Returns the backoff after `failures` earlier consecutive failures. `jitter` is between 0 and 1.
+fn retry_after(failures: u32, jitter: f64) -> Duration {
+    let doubled = MIN_BACKOFF.saturating_mul(2u32.saturating_pow(failures.min(16)));
+    doubled.min(MAX_BACKOFF).mul_f64(0.75 + 0.25 * jitter).max(MIN_BACKOFF)
 }
 
 /// Runs one sync. The first one writes the node row unconditionally, as a barrier: a newly started
 /// server shows a stale catalog until its log is replayed, and a difference missed then would
 /// persist until the next full sync.
-async fn step(
+async fn sync_once(
     local: &Local,
     catalog: &impl Catalog,
-    settled: &mut bool,
-    refused: &mut Vec<Command>,
-) -> Result<u64, Failure> {
-    if !*settled {
+    node_registered: &mut bool,
+    rejected_commands: &mut Vec<Command>,
+) -> Result<u64, SyncError> {
+    if !*node_registered {
         let node = &local.shared.node;
         register_node(node, catalog).await?;
-        *settled = true;
+        *node_registered = true;
     }
-    pass(local, catalog, refused).await
+    apply_diff(local, catalog, rejected_commands).await
 }
 
 /// Registers the node. A rejection means that another node has its name, and that node's rows must
 /// not be modified.
-async fn register_node(node: &Node, catalog: &impl Catalog) -> Result<(), Failure> {
+async fn register_node(node: &Node, catalog: &impl Catalog) -> Result<(), SyncError> {
     match catalog.apply(node_command(node)).await? {
         Ok(()) => Ok(()),
-        Err(Refusal::UnknownPartition(_)) => Err(Failure::NoPartition),
-        Err(refusal) => Err(format!("node registration was rejected: {refusal}").into()),
+        Err(ApplyError::UnknownPartition(_)) => Err(SyncError::NoPartition),
+        Err(rejection) => Err(format!("node registration was rejected: {rejection}").into()),
     }
 }
 
 /// Computes and applies one diff. Returns the registry version that is now synced.
-async fn pass(
+async fn apply_diff(
     local: &Local,
     catalog: &impl Catalog,
-    refused: &mut Vec<Command>,
-) -> Result<u64, Failure> {
+    rejected_commands: &mut Vec<Command>,
+) -> Result<u64, SyncError> {
     let node = &local.shared.node;
-    let (version, wanted) = wanted(local, catalog).await?;
-    let plan = diff(&wanted, &catalog.node_rows(&node.node).await?);
-    local.shared.with(|state| {
+    let (version, desired) = desired_state(local, catalog).await?;
+    let plan = diff(&desired, &catalog.node_rows(&node.node).await?);
+    local.shared.with_registry(|state| {
         for (id, tags) in plan.adopted_tags {
             state.adopt_tags(&id, tags);
         }
@@ -146,39 +149,41 @@ async fn pass(
         tracing::info!(node = %node.node, "Synced node info");
     }
     let commands: Vec<Command> =
-        plan.commands.into_iter().filter(|command| !refused.contains(command)).collect();
+        plan.commands.into_iter().filter(|command| !rejected_commands.contains(command)).collect();
     let apply = |command: Command| async move {
         let reply = catalog.apply(command.clone()).await;
         (command, reply)
     };
-    let mut replies = stream::iter(commands).map(apply).buffer_unordered(AT_ONCE);
+    let mut replies = stream::iter(commands).map(apply).buffer_unordered(MAX_IN_FLIGHT);
     let mut failed = None;
     while let Some((command, reply)) = replies.next().await {
         match reply {
-            Ok(Err(Refusal::UnknownPartition(_))) => return Err(Failure::NoPartition),
-            Ok(Err(refusal)) => {
-                tracing::warn!(%refusal, "the catalog rejected {}", describe(&command));
-                refused.push(command);
+            Ok(Err(ApplyError::UnknownPartition(_))) => return Err(SyncError::NoPartition),
+            Ok(Err(rejection)) => {
+                tracing::warn!(%rejection, "the catalog rejected {}", describe(&command));
+                rejected_commands.push(command);
             }
-            Ok(Ok(())) => report(&command),
-            Err(error) => failed = Some(Failure::Later(error)),
+            Ok(Ok(())) => log_applied(&command),
+            Err(error) => failed = Some(SyncError::Transient(error)),
         }
     }
     if let Some(failure) = failed {
         return Err(failure);
     }
-    confirm_tags(local, version, refused).await;
+    confirm_tags(local, version, rejected_commands).await;
     Ok(version)
 }
 
 /// Marks registrations up to `version` as synced, after which the catalog's tags take precedence.
-async fn confirm_tags(local: &Local, version: u64, refused: &[Command]) {
+async fn confirm_tags(local: &Local, version: u64, rejected_commands: &[Command]) {
     let service = |command: &Command| match command {
-        Command::Register(registration) => registration.service.as_ref().map(RowId::of_service),
+        Command::Register(registration) => {
+            registration.service.as_ref().map(ScopedId::from_service)
+        }
         _ => None,
     };
-    let rejected: BTreeSet<RowId> = refused.iter().filter_map(service).collect();
-    let record = local.shared.with(|state| {
+    let rejected: BTreeSet<ScopedId> = rejected_commands.iter().filter_map(service).collect();
+    let record = local.shared.with_registry(|state| {
         state.tag_overrides.confirm(version, &rejected, |id| state.services.contains_key(id))
     });
     let Some((text, data_dir)) = record.zip(local.shared.settings.data_dir.clone()) else { return };
@@ -187,22 +192,22 @@ async fn confirm_tags(local: &Local, version: u64, refused: &[Command]) {
 }
 
 /// Logs an applied command with Consul's messages.
-fn report(command: &Command) {
+fn log_applied(command: &Command) {
     match command {
         Command::Register(Registration { service: Some(service), .. }) => {
-            tracing::info!(service = %RowId::of_service(service), "Synced service");
+            tracing::info!(service = %ScopedId::from_service(service), "Synced service");
         }
         Command::Register(Registration { checks, .. }) => {
             for check in checks {
-                tracing::info!(check = %RowId::of_check(check), "Synced check");
+                tracing::info!(check = %ScopedId::from_check(check), "Synced check");
             }
         }
-        Command::Deregister(gone) if gone.service_id.is_empty() => {
-            let check = RowId::new(&gone.namespace, &gone.check_id);
+        Command::Deregister(deregistration) if deregistration.service_id.is_empty() => {
+            let check = ScopedId::new(&deregistration.namespace, &deregistration.check_id);
             tracing::info!(%check, "Deregistered check");
         }
-        Command::Deregister(gone) => {
-            let service = RowId::new(&gone.namespace, &gone.service_id);
+        Command::Deregister(deregistration) => {
+            let service = ScopedId::new(&deregistration.namespace, &deregistration.service_id);
             tracing::info!(%service, "Deregistered service");
         }
         _ => {}
@@ -213,18 +218,24 @@ fn report(command: &Command) {
 fn describe(command: &Command) -> String {
     match command {
         Command::Register(Registration { service: Some(service), .. }) => {
-            format!("service {}", RowId::of_service(service))
+            format!("service {}", ScopedId::from_service(service))
         }
         Command::Register(Registration { checks, .. }) => {
             let ids: Vec<String> =
-                checks.iter().map(|check| RowId::of_check(check).to_string()).collect();
+                checks.iter().map(|check| ScopedId::from_check(check).to_string()).collect();
             format!("checks {}", ids.join(", "))
         }
-        Command::Deregister(gone) if gone.service_id.is_empty() => {
-            format!("removal of check {}", RowId::new(&gone.namespace, &gone.check_id))
+        Command::Deregister(deregistration) if deregistration.service_id.is_empty() => {
+            format!(
+                "removal of check {}",
+                ScopedId::new(&deregistration.namespace, &deregistration.check_id)
+            )
         }
-        Command::Deregister(gone) => {
-            format!("removal of service {}", RowId::new(&gone.namespace, &gone.service_id))
+        Command::Deregister(deregistration) => {
+            format!(
+                "removal of service {}",
+                ScopedId::new(&deregistration.namespace, &deregistration.service_id)
+            )
         }
         _ => "another command".to_owned(),
     }

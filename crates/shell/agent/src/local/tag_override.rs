@@ -10,7 +10,7 @@ use std::{
     path::Path,
 };
 
-use model::{NodeService, Str, agent::RowId};
+use model::{NodeService, Str, agent::ScopedId};
 
 use super::registry_files::replace_file;
 
@@ -24,9 +24,9 @@ type Record = (Str, Str, Vec<Str>);
 #[derive(Debug, Default)]
 pub(super) struct TagOverrides {
     /// The tags of the last registration that reached the catalog.
-    written: BTreeMap<RowId, Vec<Str>>,
+    written: BTreeMap<ScopedId, Vec<Str>>,
     /// Unsynced registrations, each with its registry version and tags.
-    pending: BTreeMap<RowId, (u64, Vec<Str>)>,
+    pending: BTreeMap<ScopedId, (u64, Vec<Str>)>,
     /// `true` if `written` differs from the file.
     is_dirty: bool,
 }
@@ -44,7 +44,7 @@ impl TagOverrides {
             tracing::warn!(%error, file = %path.display(), "file ignored: services with EnableTagOverride keep the catalog's tags until they are registered again");
             Vec::new()
         });
-        let entry = |(namespace, id, tags): Record| (RowId { namespace, id }, tags);
+        let entry = |(namespace, id, tags): Record| (ScopedId { namespace, id }, tags);
         Self { written: records.into_iter().map(entry).collect(), ..Self::default() }
     }
 
@@ -58,7 +58,7 @@ impl TagOverrides {
     /// Notes that `row` entered the registry at `version`. `is_request` is false when an existing
     /// definition is only loaded again.
     pub(super) fn register(&mut self, row: &NodeService, version: u64, is_request: bool) {
-        let id = RowId::of_service(row);
+        let id = ScopedId::from_service(row);
         if !row.enable_tag_override {
             self.forget(&id);
             return;
@@ -71,17 +71,17 @@ impl TagOverrides {
         }
     }
 
-    pub(super) fn forget(&mut self, id: &RowId) {
+    pub(super) fn forget(&mut self, id: &ScopedId) {
         self.pending.remove(id);
         self.is_dirty |= self.written.remove(id).is_some();
     }
 
     /// Returns `true` if the agent's tags have yet to be synced.
-    pub(super) fn is_pending(&self, id: &RowId) -> bool {
+    pub(super) fn is_pending(&self, id: &ScopedId) -> bool {
         self.pending.contains_key(id)
     }
 
-    pub(super) fn pending_ids(&self) -> BTreeSet<RowId> {
+    pub(super) fn pending_ids(&self) -> BTreeSet<ScopedId> {
         self.pending.keys().cloned().collect()
     }
 
@@ -90,8 +90,8 @@ impl TagOverrides {
     pub(super) fn confirm(
         &mut self,
         version: u64,
-        rejected: &BTreeSet<RowId>,
-        exists: impl Fn(&RowId) -> bool,
+        rejected: &BTreeSet<ScopedId>,
+        exists: impl Fn(&ScopedId) -> bool,
     ) -> Option<String> {
         for (id, (since, tags)) in std::mem::take(&mut self.pending) {
             if since > version || rejected.contains(&id) {
@@ -119,7 +119,7 @@ mod tests {
     fn registration_stays_pending_until_synced() {
         let row =
             NodeService { enable_tag_override: true, ..NodeService::new("a".into(), "a".into()) };
-        let (id, mut overrides) = (RowId::plain("a"), TagOverrides::default());
+        let (id, mut overrides) = (ScopedId::in_default_namespace("a"), TagOverrides::default());
         overrides.register(&row, 5, true);
         overrides.confirm(4, &BTreeSet::new(), |_| true);
         overrides.confirm(5, &BTreeSet::from([id.clone()]), |_| true);

@@ -10,13 +10,13 @@ use std::{
 };
 
 use model::{
-    CheckStatus, Node, Scope, Str, Tenancy, mesh::central_config::KnownEntries,
+    CheckStatus, Node, Scope, Str, Tenancy, mesh::central_config::CachedEntries,
     tenancy::default_name,
 };
 use serde_json::json;
 use state::{Command, Envelope, FORMAT, Reply, RequestId, Store, query};
 
-use super::{Catalog, CatalogRows, Settings, Written};
+use super::{Catalog, CatalogRows, Settings, WriteResult};
 
 /// Returns settings without a data directory and with scripts disabled.
 pub(super) fn settings() -> Settings {
@@ -28,7 +28,7 @@ pub(super) fn settings() -> Settings {
     Settings {
         node,
         data_dir: None,
-        checks: config::CheckRules {
+        checks: config::CheckSettings {
             output_max_size: 4096,
             update_interval: Duration::from_secs(300),
             enable_remote_scripts: false,
@@ -45,7 +45,7 @@ pub(super) struct TestCatalog {
     pub(super) partition: Str,
     store: Mutex<(Store, u64)>,
     /// Rows returned until the first command, simulating a server that has not replayed its log.
-    pub(super) behind: Mutex<Option<CatalogRows>>,
+    pub(super) stale_rows: Mutex<Option<CatalogRows>>,
     /// Number of further commands that will fail.
     pub(super) failures: AtomicUsize,
     /// Number of commands that were applied.
@@ -57,7 +57,7 @@ impl Default for TestCatalog {
         Self {
             partition: default_name(),
             store: Mutex::default(),
-            behind: Mutex::default(),
+            stale_rows: Mutex::default(),
             failures: AtomicUsize::default(),
             applied: AtomicUsize::default(),
         }
@@ -89,7 +89,7 @@ impl TestCatalog {
 
     /// Returns the catalog's rows for `node`.
     pub(super) fn node_rows(&self, node: &str) -> CatalogRows {
-        if let Some(rows) = &*self.behind.lock().unwrap() {
+        if let Some(rows) = &*self.stale_rows.lock().unwrap() {
             return rows.clone();
         }
         let store = self.store.lock().unwrap();
@@ -116,22 +116,22 @@ impl Catalog for TestCatalog {
     async fn central_entries(
         &self,
         partitions: &BTreeSet<Str>,
-        seen: u64,
-    ) -> Result<(u64, KnownEntries), String> {
-        let mut pace = tokio::time::interval(Duration::from_secs(1));
+        last_index: u64,
+    ) -> Result<(u64, CachedEntries), String> {
+        let mut ticker = tokio::time::interval(Duration::from_secs(1));
         loop {
-            pace.tick().await;
+            ticker.tick().await;
             let (mut index, mut entries) = (0, Vec::new());
             for partition in partitions {
-                for kind in KnownEntries::KINDS {
-                    let tenancy = Tenancy::everywhere(partition);
+                for kind in CachedEntries::KINDS {
+                    let tenancy = Tenancy::all_namespaces(partition);
                     let query = query::ConfigEntryList { tenancy, kind: kind.into() };
                     let (rows, changed, _) = self.store.lock().unwrap().0.query_tracked(&query);
                     index = changed.max(index);
                     entries.extend(rows);
                 }
             }
-            if seen == 0 || index > seen {
+            if last_index == 0 || index > last_index {
                 return Ok((index.max(1), entries.into_iter().collect()));
             }
         }
@@ -141,14 +141,14 @@ impl Catalog for TestCatalog {
         self.store.lock().unwrap().0.require_partition(&self.partition).is_ok()
     }
 
-    async fn apply(&self, command: Command) -> Result<Written, String> {
+    async fn apply(&self, command: Command) -> Result<WriteResult, String> {
         let fails = |failures: usize| failures.checked_sub(1);
         if self.failures.fetch_update(Ordering::SeqCst, Ordering::SeqCst, fails).is_ok() {
             return Err("No cluster leader".to_owned());
         }
         // Lets other tasks run, as a call over a network would.
         tokio::task::yield_now().await;
-        *self.behind.lock().unwrap() = None;
+        *self.stale_rows.lock().unwrap() = None;
         self.applied.fetch_add(1, Ordering::SeqCst);
         Ok(self.write(command).accepted().map(drop))
     }

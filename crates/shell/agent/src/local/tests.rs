@@ -9,7 +9,7 @@ use std::{fs, sync::Arc, time::Duration};
 
 use model::{
     CheckStatus,
-    agent::{CheckDefinition, RowId, ServiceDefinition},
+    agent::{CheckDefinition, ScopedId, ServiceDefinition},
     tenancy::DEFAULT,
 };
 use serde_json::{Value, json};
@@ -30,7 +30,7 @@ async fn register_check(local: &Local, body: Value) -> Result<(), LocalError> {
 }
 
 /// Awaits `future`, panicking after 30 seconds.
-async fn soon<F: Future>(future: F) -> F::Output {
+async fn with_timeout<F: Future>(future: F) -> F::Output {
     tokio::time::timeout(Duration::from_secs(30), future).await.expect("timed out")
 }
 
@@ -38,19 +38,19 @@ fn open(dir: &TestDir) -> Local {
     Local::open(Settings { data_dir: Some(dir.path().to_owned()), ..settings() }).unwrap()
 }
 
-fn memory() -> Local {
+fn in_memory() -> Local {
     Local::open(settings()).unwrap()
 }
 
-fn ids<V>(map: &std::collections::BTreeMap<RowId, V>) -> Vec<&str> {
+fn ids<V>(map: &std::collections::BTreeMap<ScopedId, V>) -> Vec<&str> {
     map.keys().map(|id| &*id.id).collect()
 }
 
 fn status<'a>(
-    checks: &'a std::collections::BTreeMap<RowId, Arc<model::HealthCheck>>,
+    checks: &'a std::collections::BTreeMap<ScopedId, Arc<model::HealthCheck>>,
     id: &str,
 ) -> (&'a str, &'a str) {
-    let check = &checks[&RowId::plain(id)];
+    let check = &checks[&ScopedId::in_default_namespace(id)];
     (&check.status, &check.output)
 }
 
@@ -58,7 +58,7 @@ fn status<'a>(
 /// `/v1/agent/checks` output.
 #[tokio::test]
 async fn matches_consul_walkthrough() {
-    let local = memory();
+    let local = in_memory();
     register(
         &local,
         json!({
@@ -71,8 +71,11 @@ async fn matches_consul_walkthrough() {
     .unwrap();
     let services = local.services(DEFAULT);
     assert_eq!(ids(&services), ["backend-1", "backend-1-sidecar-proxy"]);
-    assert_eq!(services[&RowId::plain("backend-1-sidecar-proxy")].port, 21000);
-    assert_eq!(&*services[&RowId::plain("backend-1-sidecar-proxy")].tags[1], "primary");
+    assert_eq!(services[&ScopedId::in_default_namespace("backend-1-sidecar-proxy")].port, 21000);
+    assert_eq!(
+        &*services[&ScopedId::in_default_namespace("backend-1-sidecar-proxy")].tags[1],
+        "primary"
+    );
     let checks = local.checks(DEFAULT);
     let expected = json!({
         "Node": "alpha-node", "CheckID": "service:backend-1-sidecar-proxy:2",
@@ -81,10 +84,12 @@ async fn matches_consul_walkthrough() {
         "ServiceName": "backend-service-sidecar-proxy", "ServiceTags": ["v1", "primary"], "Type": "alias",
         "Interval": "", "Timeout": "", "ExposedPort": 0, "Definition": {}, "CreateIndex": 0, "ModifyIndex": 0,
     });
-    let alias =
-        serde_json::to_value(&*checks[&RowId::plain("service:backend-1-sidecar-proxy:2")]).unwrap();
+    let alias = serde_json::to_value(
+        &*checks[&ScopedId::in_default_namespace("service:backend-1-sidecar-proxy:2")],
+    )
+    .unwrap();
     assert_eq!(alias, expected);
-    let tcp = &checks[&RowId::plain("service:backend-1-sidecar-proxy:1")];
+    let tcp = &checks[&ScopedId::in_default_namespace("service:backend-1-sidecar-proxy:1")];
     assert_eq!((&*tcp.status, &*tcp.kind, &*tcp.interval), ("critical", "tcp", "10s"));
     let hash = local.service(DEFAULT, "backend-1").unwrap().content_hash;
     assert_eq!(&*hash, "eeac2337e1e8ca21");
@@ -112,10 +117,16 @@ async fn acknowledged_registrations_survive_a_kill() {
     let local = open(&dir);
     assert_eq!(local.services(DEFAULT), services);
     assert_eq!(ids(&local.checks(DEFAULT)), ids(&checks));
-    assert_eq!(&*local.checks(DEFAULT)[&RowId::plain("mem")].notes, "n");
-    assert_eq!(&*local.checks(DEFAULT)[&RowId::plain("_node_maintenance")].notes, "moving");
+    assert_eq!(&*local.checks(DEFAULT)[&ScopedId::in_default_namespace("mem")].notes, "n");
+    assert_eq!(
+        &*local.checks(DEFAULT)[&ScopedId::in_default_namespace("_node_maintenance")].notes,
+        "moving"
+    );
     // The service's health is unknown after a restart.
-    assert_eq!(&*local.checks(DEFAULT)[&RowId::plain("service:web")].status, "critical");
+    assert_eq!(
+        &*local.checks(DEFAULT)[&ScopedId::in_default_namespace("service:web")].status,
+        "critical"
+    );
     local.deregister_service(DEFAULT, "web").await.unwrap();
     assert_eq!(ids(&open(&dir).services(DEFAULT)), [""; 0]);
 }
@@ -161,7 +172,7 @@ async fn a_full_disk_changes_nothing() {
 
 #[tokio::test]
 async fn error_messages_match_consul() {
-    let local = memory();
+    let local = in_memory();
     let text = |result: Result<(), LocalError>| result.unwrap_err().to_string();
     assert_eq!(text(register(&local, json!({})).await), "Missing service name");
     assert_eq!(
@@ -199,7 +210,7 @@ async fn sidecar_ports_are_sequential_and_stable() {
     for id in ["a", "b", "a"] {
         register(&local, body(id)).await.unwrap();
     }
-    let port = |id: &str| local.services(DEFAULT)[&RowId::plain(id)].port;
+    let port = |id: &str| local.services(DEFAULT)[&ScopedId::in_default_namespace(id)].port;
     assert_eq!((port("a-sidecar-proxy"), port("b-sidecar-proxy")), (21000, 21001));
     let error = register(&local, body("c")).await.unwrap_err().to_string();
     let expected =
@@ -208,7 +219,10 @@ async fn sidecar_ports_are_sequential_and_stable() {
     assert_eq!(local.services(DEFAULT).len(), 4, "nothing of c");
     local.deregister_service(DEFAULT, "a").await.unwrap();
     register(&local, body("c")).await.unwrap();
-    assert_eq!(local.services(DEFAULT)[&RowId::plain("c-sidecar-proxy")].port, 21000);
+    assert_eq!(
+        local.services(DEFAULT)[&ScopedId::in_default_namespace("c-sidecar-proxy")].port,
+        21000
+    );
     let off = Local::open(Settings { sidecar_ports: None, ..settings() }).unwrap();
     let error = register(&off, body("a")).await.unwrap_err().to_string();
     assert_eq!(
@@ -246,9 +260,9 @@ async fn scripts_must_be_enabled() {
 #[tokio::test]
 async fn a_stored_script_that_is_no_longer_allowed_is_critical() {
     let dir = TestDir::new();
-    let mut allowing = Settings { data_dir: Some(dir.path().to_owned()), ..settings() };
-    allowing.checks.enable_remote_scripts = true;
-    let local = Local::open(allowing).unwrap();
+    let mut scripts_enabled = Settings { data_dir: Some(dir.path().to_owned()), ..settings() };
+    scripts_enabled.checks.enable_remote_scripts = true;
+    let local = Local::open(scripts_enabled).unwrap();
     register(&local, json!({"Name": "web", "Check": {"Args": ["true"], "Interval": "1h"}}))
         .await
         .unwrap();
@@ -261,13 +275,13 @@ async fn a_stored_script_that_is_no_longer_allowed_is_critical() {
 
 #[tokio::test]
 async fn toggles_maintenance_mode() {
-    let local = memory();
+    let local = in_memory();
     register(&local, json!({"Name": "web", "Tags": ["a"]})).await.unwrap();
     for _ in 0..2 {
         local.set_service_maintenance(DEFAULT, "web", true, "upgrade").await.unwrap();
     }
     let checks = local.checks(DEFAULT);
-    let check = &checks[&RowId::plain("_service_maintenance:web")];
+    let check = &checks[&ScopedId::in_default_namespace("_service_maintenance:web")];
     assert_eq!(
         (&*check.status, &*check.notes, &*check.kind),
         ("critical", "upgrade", "maintenance")
@@ -278,7 +292,11 @@ async fn toggles_maintenance_mode() {
     local.set_service_maintenance(DEFAULT, "web", false, "").await.unwrap();
     local.set_node_maintenance(true, "").await.unwrap();
     assert_eq!(ids(&local.checks(DEFAULT)), ["_node_maintenance"]);
-    assert!(!local.checks(DEFAULT)[&RowId::plain("_node_maintenance")].notes.is_empty());
+    assert!(
+        !local.checks(DEFAULT)[&ScopedId::in_default_namespace("_node_maintenance")]
+            .notes
+            .is_empty()
+    );
     assert_eq!(
         local.status_by_id(DEFAULT, "web").unwrap().aggregated_status,
         CheckStatus::Maintenance
@@ -291,7 +309,7 @@ async fn toggles_maintenance_mode() {
 
 #[tokio::test]
 async fn health_is_the_worst_of_service_and_node() {
-    let local = memory();
+    let local = in_memory();
     for id in ["a", "b"] {
         register(
             &local,
@@ -323,7 +341,7 @@ async fn truncates_output_to_limit() {
     register_check(&local, json!({"Name": "c", "TTL": "1m"})).await.unwrap();
     local.update_ttl(DEFAULT, "c", CheckStatus::Passing, "0123456789abc").await.unwrap();
     let expected = "0123456789 ... (captured 10 of 13 bytes)";
-    assert_eq!(&*local.checks(DEFAULT)[&RowId::plain("c")].output, expected);
+    assert_eq!(&*local.checks(DEFAULT)[&ScopedId::in_default_namespace("c")].output, expected);
     // Runner output may exceed the limit by the allowance for a truncation notice.
     local.update_check(DEFAULT, "c", Outcome::critical("x".repeat(1000)));
     assert_eq!(status(&local.checks(DEFAULT), "c"), ("critical", &*"x".repeat(138)));
@@ -357,7 +375,7 @@ async fn file_definition_overrides_api_but_keeps_api_checks() {
         ]
     };
     assert!(local.load_files(file(), Vec::new()).await.is_empty());
-    assert_eq!(local.services(DEFAULT)[&RowId::plain("web")].port, 2);
+    assert_eq!(local.services(DEFAULT)[&ScopedId::in_default_namespace("web")].port, 2);
     register_check(&local, json!({"Name": "extra", "ServiceID": "web", "TTL": "1m"}))
         .await
         .unwrap();
@@ -370,7 +388,7 @@ async fn file_definition_overrides_api_but_keeps_api_checks() {
 
 #[tokio::test]
 async fn a_reload_removes_what_files_no_longer_define() {
-    let local = memory();
+    let local = in_memory();
     register(&local, json!({"Name": "api", "Check": {"TTL": "1m"}})).await.unwrap();
     let service = |name: &str| {
         ServiceDefinition::decode(
@@ -388,8 +406,10 @@ async fn a_reload_removes_what_files_no_longer_define() {
     assert_eq!(texts, ["Failed to register check '': Missing check name"]);
     assert_eq!(ids(&local.services(DEFAULT)), ["api", "b", "b-sidecar-proxy"]);
     assert!(
-        !local.checks(DEFAULT).contains_key(&RowId::plain("c"))
-            && local.checks(DEFAULT).contains_key(&RowId::plain("_node_maintenance"))
+        !local.checks(DEFAULT).contains_key(&ScopedId::in_default_namespace("c"))
+            && local
+                .checks(DEFAULT)
+                .contains_key(&ScopedId::in_default_namespace("_node_maintenance"))
     );
 }
 
@@ -405,7 +425,7 @@ async fn cancelled_registration_still_completes() {
         let mut registering = std::pin::pin!(registering);
         assert!(futures_util::poll!(registering.as_mut()).is_pending());
     }
-    soon(changes.changed()).await.unwrap();
+    with_timeout(changes.changed()).await.unwrap();
     assert_eq!(ids(&local.services(DEFAULT)), ["web"]);
     assert_eq!(ids(&open(&dir).services(DEFAULT)), ["web"]);
 }
@@ -414,16 +434,18 @@ async fn cancelled_registration_still_completes() {
 async fn a_running_check_reports_into_the_registry() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
-    let local = memory();
+    let local = in_memory();
     let mut changes = local.subscribe();
     // The shortest interval: the first run comes within a second.
     let check = json!({"TCP": address, "Interval": "1s"});
     register(&local, json!({"Name": "web", "Check": check})).await.unwrap();
-    while &*local.checks(DEFAULT)[&RowId::plain("service:web")].status != "passing" {
-        soon(changes.changed()).await.unwrap();
+    while &*local.checks(DEFAULT)[&ScopedId::in_default_namespace("service:web")].status
+        != "passing"
+    {
+        with_timeout(changes.changed()).await.unwrap();
     }
     assert_eq!(
-        &*local.checks(DEFAULT)[&RowId::plain("service:web")].output,
+        &*local.checks(DEFAULT)[&ScopedId::in_default_namespace("service:web")].output,
         format!("TCP connect {address}: Success")
     );
     local.deregister_service(DEFAULT, "web").await.unwrap();

@@ -13,13 +13,13 @@ use std::sync::{
 use config::AuditSink;
 use raft::rt::Worker;
 
-pub use line::{Audited, Auditor};
-use sink::Place;
+pub use line::{AuditGuard, AuditIdentity};
+use sink::SinkWriter;
 
 use crate::StartError;
 
 /// Maximum total size of queued lines, in bytes.
-const MOST: usize = 16 << 20;
+const MAX_QUEUED_BYTES: usize = 16 << 20;
 
 /// Handle to the audit log; a no-op if auditing is disabled. Clones share it.
 #[derive(Clone, Debug, Default)]
@@ -31,9 +31,9 @@ pub struct AuditLog {
 struct Shared {
     worker: Worker<String>,
     /// Total size of queued lines, in bytes.
-    waiting: Arc<AtomicUsize>,
+    queued_bytes: Arc<AtomicUsize>,
     /// Number of lines dropped since the last one was queued.
-    lost: AtomicUsize,
+    dropped: AtomicUsize,
 }
 
 impl AuditLog {
@@ -41,47 +41,47 @@ impl AuditLog {
         if sinks.is_empty() {
             return Ok(Self::default());
         }
-        let mut places = Vec::new();
+        let mut writers = Vec::new();
         for sink in sinks {
-            places.push(Place::open(sink).map_err(|cause| StartError::Audit {
+            writers.push(SinkWriter::open(sink).map_err(|cause| StartError::Audit {
                 name: sink.name.clone(),
                 path: sink.file.path.clone(),
                 cause,
             })?);
         }
-        let waiting = Arc::<AtomicUsize>::default();
-        let done = Arc::clone(&waiting);
+        let queued_bytes = Arc::<AtomicUsize>::default();
+        let worker_queued_bytes = Arc::clone(&queued_bytes);
         let write = move |lines: Vec<String>| {
             let text = lines.concat();
-            places.iter_mut().for_each(|place| place.write(&text, lines.len()));
-            done.fetch_sub(text.len(), Ordering::Relaxed);
+            writers.iter_mut().for_each(|writer| writer.write(&text, lines.len()));
+            worker_queued_bytes.fetch_sub(text.len(), Ordering::Relaxed);
         };
         let worker = Worker::start("audit", write).map_err(|cause| StartError::Audit {
             name: sinks[0].name.clone(),
             path: sinks[0].file.path.clone(),
             cause,
         })?;
-        let lost = AtomicUsize::default();
-        Ok(Self { shared: Some(Arc::new(Shared { worker, waiting, lost })) })
+        let dropped = AtomicUsize::default();
+        Ok(Self { shared: Some(Arc::new(Shared { worker, queued_bytes, dropped })) })
     }
 
-    pub fn is_on(&self) -> bool {
+    pub fn is_enabled(&self) -> bool {
         self.shared.is_some()
     }
 
     fn write(&self, line: String) {
         let Some(shared) = &self.shared else { return };
         let size = line.len();
-        if shared.waiting.fetch_add(size, Ordering::Relaxed) + size > MOST {
-            shared.waiting.fetch_sub(size, Ordering::Relaxed);
-            if shared.lost.fetch_add(1, Ordering::Relaxed) == 0 {
+        if shared.queued_bytes.fetch_add(size, Ordering::Relaxed) + size > MAX_QUEUED_BYTES {
+            shared.queued_bytes.fetch_sub(size, Ordering::Relaxed);
+            if shared.dropped.fetch_add(1, Ordering::Relaxed) == 0 {
                 tracing::error!("the audit log queue is full; dropping lines");
             }
             return;
         }
-        let lost = shared.lost.swap(0, Ordering::Relaxed);
-        if lost > 0 {
-            tracing::warn!(lost, "the audit log has caught up");
+        let dropped = shared.dropped.swap(0, Ordering::Relaxed);
+        if dropped > 0 {
+            tracing::warn!(dropped, "the audit log has caught up");
         }
         // The worker closes only after the agent has stopped serving requests.
         let _ = shared.worker.send(line);

@@ -31,7 +31,7 @@ struct Shared {
     /// Number of readers of each level, in the order of [`LEVELS`].
     readers: Mutex<[usize; LEVELS.len()]>,
     /// Number of leading [`LEVELS`] that are enabled.
-    wanted: AtomicUsize,
+    enabled_levels: AtomicUsize,
 }
 
 /// A log subscription. Dropping it unsubscribes.
@@ -45,15 +45,15 @@ pub struct LogReader {
 impl Default for LogFeed {
     fn default() -> Self {
         let (sender, _) = broadcast::channel(CAPACITY);
-        let (readers, wanted) = (Mutex::default(), AtomicUsize::new(0));
-        Self { shared: Arc::new(Shared { sender, readers, wanted }) }
+        let (readers, enabled_levels) = (Mutex::default(), AtomicUsize::new(0));
+        Self { shared: Arc::new(Shared { sender, readers, enabled_levels }) }
     }
 }
 
 impl LogFeed {
     /// Returns the most verbose level of any subscriber.
-    pub fn wanted(&self) -> LevelFilter {
-        let count = self.shared.wanted.load(Ordering::Relaxed);
+    pub fn max_level(&self) -> LevelFilter {
+        let count = self.shared.enabled_levels.load(Ordering::Relaxed);
         let level = count.checked_sub(1).and_then(|last| LEVELS.get(last));
         level.map_or(LevelFilter::OFF, |level| LevelFilter::from_level(*level))
     }
@@ -74,11 +74,12 @@ impl LogFeed {
     fn count(&self, level: Level, change: impl Fn(usize) -> usize) {
         let changed = {
             let mut readers = self.shared.readers.lock();
-            for (count, each) in readers.iter_mut().zip(LEVELS) {
-                *count = if each == level { change(*count) } else { *count };
+            for (count, slot_level) in readers.iter_mut().zip(LEVELS) {
+                *count = if slot_level == level { change(*count) } else { *count };
             }
-            let wanted = readers.iter().rposition(|count| *count > 0).map_or(0, |last| last + 1);
-            self.shared.wanted.swap(wanted, Ordering::Relaxed) != wanted
+            let enabled_levels =
+                readers.iter().rposition(|count| *count > 0).map_or(0, |last| last + 1);
+            self.shared.enabled_levels.swap(enabled_levels, Ordering::Relaxed) != enabled_levels
         };
         if changed {
             tracing::callsite::rebuild_interest_cache();
@@ -103,7 +104,7 @@ impl LogReader {
 
 fn missed(count: u64) -> Arc<Line> {
     Arc::new(Line {
-        at: SystemTime::now(),
+        timestamp: SystemTime::now(),
         level: Level::WARN,
         module: "agent".to_owned(),
         message: "log lines were dropped because the reader is too slow".to_owned(),
@@ -122,25 +123,25 @@ mod tests {
     use super::*;
 
     fn line(level: Level, message: &str) -> Line {
-        let (at, message) = (SystemTime::UNIX_EPOCH, message.to_owned());
-        Line { at, level, module: "test".to_owned(), message, fields: Vec::new() }
+        let (timestamp, message) = (SystemTime::UNIX_EPOCH, message.to_owned());
+        Line { timestamp, level, module: "test".to_owned(), message, fields: Vec::new() }
     }
 
     #[tokio::test]
     async fn filters_per_reader_and_tracks_max_level() {
         let feed = LogFeed::default();
-        assert_eq!(feed.wanted(), LevelFilter::OFF);
+        assert_eq!(feed.max_level(), LevelFilter::OFF);
         feed.publish(line(Level::ERROR, "before"));
-        let mut calm = feed.subscribe(Level::WARN);
-        let curious = feed.subscribe(Level::DEBUG);
-        assert_eq!(feed.wanted(), LevelFilter::DEBUG);
+        let mut warn_reader = feed.subscribe(Level::WARN);
+        let debug_reader = feed.subscribe(Level::DEBUG);
+        assert_eq!(feed.max_level(), LevelFilter::DEBUG);
         feed.publish(line(Level::INFO, "detail"));
         feed.publish(line(Level::WARN, "trouble"));
-        assert_eq!(calm.next().await.unwrap().message, "trouble");
-        drop(curious);
-        assert_eq!(feed.wanted(), LevelFilter::WARN);
-        drop(calm);
-        assert_eq!(feed.wanted(), LevelFilter::OFF);
+        assert_eq!(warn_reader.next().await.unwrap().message, "trouble");
+        drop(debug_reader);
+        assert_eq!(feed.max_level(), LevelFilter::WARN);
+        drop(warn_reader);
+        assert_eq!(feed.max_level(), LevelFilter::OFF);
     }
 
     #[tokio::test]

@@ -17,7 +17,7 @@ pub struct LogFile {
     file: File,
     /// Device and inode number.
     identity: [u64; 2],
-    since: SystemTime,
+    created_at: SystemTime,
     bytes: u64,
     /// `true` for a regular file. Pipes and terminals cannot be rotated.
     is_file: bool,
@@ -30,17 +30,17 @@ impl LogFile {
     pub fn open(config: config::LogFile) -> io::Result<Self> {
         let file =
             OpenOptions::new().create(true).append(true).mode(config.mode).open(&config.path)?;
-        let found = file.metadata()?;
+        let metadata = file.metadata()?;
         // Not every file system records a creation time.
-        let since = found.created().unwrap_or_else(|_| SystemTime::now());
-        let (identity, bytes) = (identity(&found), found.len());
+        let created_at = metadata.created().unwrap_or_else(|_| SystemTime::now());
+        let (identity, bytes) = (identity(&metadata), metadata.len());
         Ok(Self {
             config,
             file,
             identity,
-            since,
+            created_at,
             bytes,
-            is_file: found.is_file(),
+            is_file: metadata.is_file(),
             is_mid_write: false,
         })
     }
@@ -49,7 +49,7 @@ impl LogFile {
     ///
     /// # Errors
     /// When the file cannot be truncated, such as a pipe or an append-only file.
-    pub(crate) fn take_back(&mut self, length: u64) -> io::Result<()> {
+    pub(crate) fn truncate_tail(&mut self, length: u64) -> io::Result<()> {
         let end = self.file.metadata()?.len().checked_sub(length);
         let end = end.ok_or(io::ErrorKind::InvalidInput)?;
         self.file.set_len(end)?;
@@ -59,32 +59,32 @@ impl LogFile {
 
     /// Returns `true` if the path was removed or now refers to another file.
     fn is_moved(&self) -> bool {
-        let there = fs::metadata(&self.config.path);
-        self.is_file && there.map_or(true, |there| identity(&there) != self.identity)
+        let current = fs::metadata(&self.config.path);
+        self.is_file && current.map_or(true, |current| identity(&current) != self.identity)
     }
 
-    fn is_full(&self, now: SystemTime) -> bool {
-        let age = now.duration_since(self.since).unwrap_or_default();
+    fn needs_rotation(&self, now: SystemTime) -> bool {
+        let age = now.duration_since(self.created_at).unwrap_or_default();
         self.is_file
             && self.bytes > 0
             && (age >= self.config.max_age
-                || self.config.max_bytes.is_some_and(|most| self.bytes >= most))
+                || self.config.max_bytes.is_some_and(|max_bytes| self.bytes >= max_bytes))
     }
 
     fn rotate(&mut self, now: SystemTime) -> io::Result<()> {
         let since_epoch = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or(Duration::ZERO);
-        let ended = self.name_with(&since_epoch.as_nanos().to_string());
-        fs::rename(&self.config.path, ended)?;
-        self.begin()?;
+        let rotated = self.rotated_path(&since_epoch.as_nanos().to_string());
+        fs::rename(&self.config.path, rotated)?;
+        self.reopen()?;
         self.remove_oldest()
     }
 
-    fn begin(&mut self) -> io::Result<()> {
+    fn reopen(&mut self) -> io::Result<()> {
         *self = Self::open(self.config.clone())?;
         Ok(())
     }
 
-    fn name_with(&self, end: &str) -> PathBuf {
+    fn rotated_path(&self, end: &str) -> PathBuf {
         let (stem, extension) = self.stem_and_extension();
         self.config.path.with_file_name(format!("{stem}-{end}.{extension}"))
     }
@@ -99,25 +99,25 @@ impl LogFile {
     }
 
     fn remove_oldest(&self) -> io::Result<()> {
-        let Some(kept) = self.config.kept else { return Ok(()) };
+        let Some(max_files) = self.config.max_files else { return Ok(()) };
         let (stem, extension) = self.stem_and_extension();
-        let is_ours = |name: &str| {
+        let parse_timestamp = |name: &str| {
             let end =
                 name.strip_prefix(&format!("{stem}-"))?.strip_suffix(&format!(".{extension}"))?;
             end.parse::<u128>().ok()
         };
         let folder = self.config.path.parent().filter(|folder| !folder.as_os_str().is_empty());
-        let mut ended: Vec<(u128, PathBuf)> =
+        let mut rotated: Vec<(u128, PathBuf)> =
             fs::read_dir(folder.unwrap_or_else(|| Path::new(".")))?
                 .filter_map(|entry| {
                     let entry = entry.ok()?;
-                    Some((is_ours(&entry.file_name().to_string_lossy())?, entry.path()))
+                    Some((parse_timestamp(&entry.file_name().to_string_lossy())?, entry.path()))
                 })
                 .collect();
-        ended.sort();
-        let surplus = ended.len().saturating_sub(kept);
+        rotated.sort();
+        let surplus = rotated.len().saturating_sub(max_files);
         // A failed removal does not stop the others.
-        let oldest = ended.into_iter().take(surplus);
+        let oldest = rotated.into_iter().take(surplus);
         let removed: Vec<_> = oldest.map(|(_, path)| fs::remove_file(path)).collect();
         removed.into_iter().collect()
     }
@@ -134,8 +134,8 @@ impl Write for LogFile {
         // instead of losing lines.
         let _ = match self.is_moved() {
             _ if self.is_mid_write => Ok(()),
-            true => self.begin(),
-            false if self.is_full(now) => self.rotate(now),
+            true => self.reopen(),
+            false if self.needs_rotation(now) => self.rotate(now),
             false => Ok(()),
         };
         self.is_mid_write = false;
@@ -156,7 +156,7 @@ mod tests {
 
     use super::*;
 
-    fn names(folder: &Path) -> usize {
+    fn count_files(folder: &Path) -> usize {
         fs::read_dir(folder).unwrap().count()
     }
 
@@ -168,7 +168,7 @@ mod tests {
             path: folder.path().join("consul.log"),
             max_age: Duration::from_secs(86_400),
             max_bytes: Some(4),
-            kept: Some(2),
+            max_files: Some(2),
             mode: 0o600,
         };
         let mut log = LogFile::open(config.clone()).unwrap();
@@ -177,7 +177,7 @@ mod tests {
         }
         assert_eq!(fs::read_to_string(&config.path).unwrap(), "five\n");
         // The unrelated file, the active log and two rotated logs.
-        assert_eq!(names(folder.path()), 4);
+        assert_eq!(count_files(folder.path()), 4);
         let mode = fs::metadata(&config.path).unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o600);
 
@@ -185,10 +185,10 @@ mod tests {
         let mut log = LogFile::open(config::LogFile { max_bytes: None, ..config.clone() }).unwrap();
         log.write_all(b"six\n").unwrap();
         assert_eq!(fs::read_to_string(&config.path).unwrap(), "five\nsix\n");
-        log.since = SystemTime::now() - Duration::from_secs(86_401);
+        log.created_at = SystemTime::now() - Duration::from_secs(86_401);
         log.write_all(b"seven\n").unwrap();
         assert_eq!(fs::read_to_string(&config.path).unwrap(), "seven\n");
-        assert_eq!(names(folder.path()), 4);
+        assert_eq!(count_files(folder.path()), 4);
     }
 
     #[test]
@@ -201,7 +201,7 @@ mod tests {
             path: path("consul.log"),
             max_age: Duration::from_secs(86_400),
             max_bytes: Some(4),
-            kept: Some(1),
+            max_files: Some(1),
             mode: 0o600,
         };
         let mut log = LogFile::open(config).unwrap();
@@ -214,6 +214,10 @@ mod tests {
             log.write_all(line.as_bytes()).unwrap();
             assert_eq!(read("consul.log"), line);
         }
-        assert_eq!(names(folder.path()), 4, "the folder, what was kept, the last one and this one");
+        assert_eq!(
+            count_files(folder.path()),
+            4,
+            "the folder, what was kept, the last one and this one"
+        );
     }
 }

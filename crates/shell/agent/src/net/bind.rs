@@ -36,7 +36,7 @@ pub(crate) fn bind(
     protocol: Protocol,
     prepare: impl Fn(&Socket) -> io::Result<()>,
 ) -> io::Result<Socket> {
-    let one = |address: SocketAddr| {
+    let bind_to = |address: SocketAddr| {
         let socket = Socket::new(Domain::for_address(address), kind, Some(protocol))?;
         if address.ip().is_unspecified() && address.is_ipv6() {
             socket.set_only_v6(false)?;
@@ -46,20 +46,19 @@ pub(crate) fn bind(
         Ok(socket)
     };
     if address.ip().is_unspecified() && address.is_ipv4() {
-        match one((Ipv6Addr::UNSPECIFIED, address.port()).into()) {
+        match bind_to((Ipv6Addr::UNSPECIFIED, address.port()).into()) {
             // IPv6 is unavailable, or another process holds the port for IPv6 only.
-            Err(error) if is_missing(&error) => {}
+            Err(error) if is_ipv6_unavailable(&error) => {}
             bound => return bound,
         }
     }
-    one(address)
+    bind_to(address)
 }
 
-fn is_missing(error: &io::Error) -> bool {
+fn is_ipv6_unavailable(error: &io::Error) -> bool {
     use rustix::io::Errno;
-    let missing =
-        [Errno::AFNOSUPPORT, Errno::ADDRNOTAVAIL, Errno::PROTONOSUPPORT, Errno::ADDRINUSE];
-    missing.iter().any(|missing| error.raw_os_error() == Some(missing.raw_os_error()))
+    let errno = [Errno::AFNOSUPPORT, Errno::ADDRNOTAVAIL, Errno::PROTONOSUPPORT, Errno::ADDRINUSE];
+    errno.iter().any(|errno| error.raw_os_error() == Some(errno.raw_os_error()))
 }
 
 #[cfg(test)]

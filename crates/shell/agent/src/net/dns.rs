@@ -19,7 +19,8 @@ use std::{
 
 use config::DnsConfig;
 use dns::{
-    InvalidDomain, Lookup, Moment, Resolved, Responder, Step, Transport, Unfinished, Wanted, Zone,
+    AnswerContext, InvalidDomain, Lookup, PendingAnswer, PreparedQueryCall, Resolved, Responder,
+    Step, Transport, Zone,
 };
 use metrics::Metrics;
 use model::{Caller, Str};
@@ -27,12 +28,12 @@ use parking_lot::RwLock;
 use server::ClusterClient;
 use state::{
     Executed, Execution, ServiceQuery,
-    query::{self, NoQuery, Rows, StoreQuery},
+    query::{self, QueryLookupError, Rows, StoreQuery},
 };
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use crate::{OwnTokens, RateLimiter, Rpc};
+use crate::{AgentTokens, RateLimiter, Rpc};
 
 pub(crate) use sockets::DnsSockets;
 
@@ -63,9 +64,9 @@ pub(crate) struct Dns {
 /// Dependencies for answering queries. DNS requests carry no token, so the agent's DNS token
 /// applies.
 #[derive(Clone, Debug)]
-pub(crate) struct Asking {
+pub(crate) struct DnsContext {
     pub(crate) cluster: ClusterClient,
-    pub(crate) tokens: OwnTokens,
+    pub(crate) tokens: AgentTokens,
     /// A DNS request that reads the store counts as one read.
     pub(crate) limiter: RateLimiter,
     pub(crate) metrics: Arc<Metrics>,
@@ -83,7 +84,7 @@ trait Source:
     + Send
     + Sync
 {
-    fn execute(&self, wanted: Execution) -> Option<Result<Executed, NoQuery>>;
+    fn execute(&self, request: Execution) -> Option<Result<Executed, QueryLookupError>>;
 
     /// Returns `true` if the rate limiter admits this read.
     fn admits(&self, _read: &'static str) -> bool {
@@ -98,7 +99,7 @@ trait Source:
 
 /// Transport and source address of a query.
 #[derive(Clone, Copy, Debug)]
-struct Sender {
+struct QueryOrigin {
     transport: Transport,
     address: IpAddr,
 }
@@ -125,12 +126,12 @@ impl fmt::Debug for Shared {
 /// Fails if a configured domain is invalid or a thread cannot be spawned.
 pub(crate) fn serve(
     sockets: DnsSockets,
-    asking: Asking,
+    context: DnsContext,
     settings: Settings,
     tasks: &TaskTracker,
     stopping: &CancellationToken,
 ) -> io::Result<Dns> {
-    serve_answers(sockets, Box::new(asking), settings, tasks, stopping)
+    serve_from_source(sockets, Box::new(context), settings, tasks, stopping)
 }
 
 /// Runs queries of one type for a [`Source`]; `None` if the agent's token is unknown.
@@ -138,7 +139,7 @@ trait TryLookup<Q: StoreQuery> {
     fn try_lookup(&self, query: &Q) -> Option<Q::Rows>;
 }
 
-impl<Q: StoreQuery> TryLookup<Q> for Asking {
+impl<Q: StoreQuery> TryLookup<Q> for DnsContext {
     fn try_lookup(&self, query: &Q) -> Option<Q::Rows> {
         let Self { cluster, tokens, .. } = self;
         if !cluster.has_access_control() {
@@ -151,13 +152,13 @@ impl<Q: StoreQuery> TryLookup<Q> for Asking {
     }
 }
 
-impl Source for Asking {
+impl Source for DnsContext {
     fn metrics(&self) -> Option<&Metrics> {
         Some(&self.metrics)
     }
 
-    fn execute(&self, wanted: Execution) -> Option<Result<Executed, NoQuery>> {
-        self.cluster.execute_stale(&self.tokens.dns_caller(), &wanted).ok()
+    fn execute(&self, request: Execution) -> Option<Result<Executed, QueryLookupError>> {
+        self.cluster.execute_stale(&self.tokens.dns_caller(), &request).ok()
     }
 
     fn admits(&self, read: &'static str) -> bool {
@@ -165,7 +166,7 @@ impl Source for Asking {
     }
 }
 
-fn serve_answers(
+fn serve_from_source(
     sockets: DnsSockets,
     source: Box<dyn Source>,
     settings: Settings,
@@ -214,7 +215,7 @@ struct RequestReads<'s> {
     source: &'s (dyn Source + 'static),
     admitted: OnceCell<bool>,
     /// Cleared when a read fails, so that the response is an error rather than NXDOMAIN.
-    is_known: Cell<bool>,
+    reads_succeeded: Cell<bool>,
 }
 
 impl RequestReads<'_> {
@@ -229,7 +230,7 @@ where
 {
     fn lookup(&self, query: &Q) -> Q::Rows {
         self.admit(Q::RPC).and_then(|source| source.try_lookup(query)).unwrap_or_else(|| {
-            self.is_known.set(false);
+            self.reads_succeeded.set(false);
             Q::Rows::denied()
         })
     }
@@ -258,29 +259,31 @@ impl Shared {
     }
 
     /// Acquires a recursion permit, unless the limit is reached.
-    fn recursion(&self) -> Option<OwnedSemaphorePermit> {
+    fn try_acquire_recursion(&self) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.recursions).try_acquire_owned().ok()
     }
 
     /// Processes a packet and returns the next action.
-    fn step(&self, packet: &[u8], sender: Sender) -> Step {
-        let (transport, began) = (sender.transport, raft::rt::now());
+    fn step(&self, packet: &[u8], origin: QueryOrigin) -> Step {
+        let (transport, started) = (origin.transport, raft::rt::now());
         let step =
-            self.respond(Self::moment(), sender, |responder| responder.respond(packet, transport));
-        if let Some((metrics, name)) = self.source.metrics().zip(metric::name_of(packet, &step)) {
-            metrics.measure_since(name, began);
+            self.respond(Self::moment(), origin, |responder| responder.respond(packet, transport));
+        if let Some((metrics, name)) =
+            self.source.metrics().zip(metric::query_metric(packet, &step))
+        {
+            metrics.measure_since(name, started);
         }
         step
     }
 
     fn finish(
         &self,
-        unfinished: &Unfinished,
+        unfinished: &PendingAnswer,
         resolved: &Resolved,
-        sender: Sender,
+        origin: QueryOrigin,
     ) -> Option<Vec<u8>> {
-        self.respond(unfinished.moment, sender, |responder| {
-            responder.finish(&unfinished.request, resolved, sender.transport)
+        self.respond(unfinished.context, origin, |responder| {
+            responder.finish(&unfinished.request, resolved, origin.transport)
         })
     }
 
@@ -288,35 +291,36 @@ impl Shared {
     /// the response.
     fn respond<T>(
         &self,
-        moment: Moment,
-        sender: Sender,
+        moment: AnswerContext,
+        origin: QueryOrigin,
         act: impl FnOnce(&Responder<'_>) -> T,
     ) -> T {
         let (source, admitted) = (&*self.source, OnceCell::new());
-        let reads = RequestReads { source, admitted, is_known: Cell::new(true) };
-        let (zone, is_known) = (self.zone(), &reads.is_known);
-        let execute = |wanted: &Wanted<'_>| {
+        let reads = RequestReads { source, admitted, reads_succeeded: Cell::new(true) };
+        let (zone, reads_succeeded) = (self.zone(), &reads.reads_succeeded);
+        let execute = |request: &PreparedQueryCall<'_>| {
             let execution = Execution {
-                partition: wanted.partition.into(),
-                query: wanted.name.into(),
+                partition: request.partition.into(),
+                query: request.name.into(),
                 limit: 0,
                 connect: false,
                 near: "".into(),
                 agent: self.node.clone(),
-                address: Some(wanted.subnet.unwrap_or(sender.address)),
+                address: Some(request.subnet.unwrap_or(origin.address)),
                 seed: moment.seed,
             };
-            let found = reads.admit("PreparedQuery.Execute").and_then(|it| it.execute(execution));
-            is_known.set(is_known.get() && found.is_some());
+            let found =
+                reads.admit("PreparedQuery.Execute").and_then(|source| source.execute(execution));
+            reads_succeeded.set(reads_succeeded.get() && found.is_some());
             found?.ok()
         };
-        let responder = Responder::new(&zone, &reads, moment).executing(&execute);
-        act(&responder.failing_unless(is_known))
+        let responder = Responder::new(&zone, &reads, moment).with_prepared_queries(&execute);
+        act(&responder.servfail_unless(reads_succeeded))
     }
 
-    fn moment() -> Moment {
+    fn moment() -> AnswerContext {
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        Moment { unix_seconds: since.as_secs(), seed: rand::random() }
+        AnswerContext { unix_seconds: since.as_secs(), seed: rand::random() }
     }
 }
 

@@ -17,14 +17,14 @@ use tokio_rustls::{LazyConfigAcceptor, server::TlsStream};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tonic::service::Routes;
 
-use crate::{Connections, Prefaced, Seat};
+use crate::{ConnectionPermit, Connections, PrefaceTimeout};
 
 /// First byte of a TLS handshake record.
 const TLS_HANDSHAKE: u8 = 0x16;
 /// Timeout for each of the first byte, the TLS handshake and the HTTP/2 preface.
-const HANDSHAKE: Duration = Duration::from_secs(10);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Grace period for in-flight calls on shutdown.
-const DRAIN: Duration = Duration::from_secs(5);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of connections per client address that have not yet sent the HTTP/2 preface.
 /// Generous, because peers behind a gateway share an address.
 const HANDSHAKES_PER_CLIENT: usize = 100;
@@ -81,51 +81,61 @@ impl Grpc {
 
     fn spawn(&self, stream: TcpStream, client: IpAddr, tls_only: bool) {
         let this = self.clone();
-        let Some(seat) = this.handshakes.take(client, HANDSHAKES_PER_CLIENT) else {
+        let Some(permit) = this.handshakes.try_acquire(client, HANDSHAKES_PER_CLIENT) else {
             tracing::debug!(%client, "gRPC connection dropped: too many pending handshakes from this client");
             return;
         };
         self.tasks.spawn(async move {
-            if let Err(error) = this.connection(stream, seat, tls_only).await {
+            if let Err(error) = this.connection(stream, permit, tls_only).await {
                 tracing::debug!(%error, "gRPC connection ended");
             }
         });
     }
 
-    async fn connection(&self, stream: TcpStream, seat: Seat, tls_only: bool) -> io::Result<()> {
+    async fn connection(
+        &self,
+        stream: TcpStream,
+        permit: ConnectionPermit,
+        tls_only: bool,
+    ) -> io::Result<()> {
         // This fails if the client is gone already; the steps below notice that.
         let _ = stream.set_nodelay(true);
         let mut first = [0];
-        let Some(peeked) = self.in_time(stream.peek(&mut first)).await? else { return Ok(()) };
+        let Some(peeked) = self.with_handshake_timeout(stream.peek(&mut first)).await? else {
+            return Ok(());
+        };
         if peeked == 0 {
             return Ok(());
         }
         if !tls_only && first[0] != TLS_HANDSHAKE {
-            return self.http2(stream, seat).await;
+            return self.http2(stream, permit).await;
         }
-        match self.in_time(self.secure(stream)).await? {
-            Some(stream) => self.http2(stream, seat).await,
+        match self.with_handshake_timeout(self.accept_tls(stream)).await? {
+            Some(stream) => self.http2(stream, permit).await,
             None => Ok(()),
         }
     }
 
     /// Performs the TLS handshake. SNI selects the certificate and whether a client certificate is
     /// required.
-    async fn secure(&self, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
+    async fn accept_tls(&self, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
         let hello = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
         let config = self.tls.grpc(hello.client_hello().server_name());
         hello.into_stream(config).await
     }
 
     /// Runs a handshake step with a timeout. Returns `None` if the agent stops.
-    async fn in_time<T>(&self, step: impl Future<Output = io::Result<T>>) -> io::Result<Option<T>> {
+    async fn with_handshake_timeout<T>(
+        &self,
+        step: impl Future<Output = io::Result<T>>,
+    ) -> io::Result<Option<T>> {
         tokio::select! {
-            done = tokio::time::timeout(HANDSHAKE, step) => Ok(Some(done??)),
+            result = tokio::time::timeout(HANDSHAKE_TIMEOUT, step) => Ok(Some(result??)),
             () = self.stopping.cancelled() => Ok(None),
         }
     }
 
-    async fn http2<S>(&self, stream: S, seat: Seat) -> io::Result<()>
+    async fn http2<S>(&self, stream: S, permit: ConnectionPermit) -> io::Result<()>
     where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
@@ -137,16 +147,16 @@ impl Grpc {
             .keep_alive_timeout(timeout)
             .max_concurrent_streams(MAX_STREAMS);
         let service = TowerToHyperService::new(self.routes.clone());
-        let stream = Prefaced::within(HANDSHAKE, stream, Some(seat));
+        let stream = PrefaceTimeout::new(HANDSHAKE_TIMEOUT, stream, Some(permit));
         let connection = builder.serve_connection(TokioIo::new(stream), service);
         let mut connection = std::pin::pin!(connection);
         tokio::select! {
-            ended = connection.as_mut() => return ended.map_err(io::Error::other),
+            result = connection.as_mut() => return result.map_err(io::Error::other),
             () = self.stopping.cancelled() => connection.as_mut().graceful_shutdown(),
         }
         // Streams can stay open indefinitely, so bound the wait.
-        match tokio::time::timeout(DRAIN, connection.as_mut()).await {
-            Ok(ended) => ended.map_err(io::Error::other),
+        match tokio::time::timeout(DRAIN_TIMEOUT, connection.as_mut()).await {
+            Ok(result) => result.map_err(io::Error::other),
             Err(_) => Ok(()),
         }
     }

@@ -29,7 +29,7 @@ pub enum Listener {
 pub struct ApiListeners {
     /// Plaintext listeners.
     pub http: Vec<Listener>,
-    /// TLS listeners; [`crate::Agent::secure`] performs the handshake.
+    /// TLS listeners; [`crate::Agent::accept_tls`] performs the handshake.
     pub https: Vec<Listener>,
 }
 
@@ -52,7 +52,7 @@ impl Listeners {
     /// Names the first address that cannot be bound and its setting.
     pub(crate) fn bind(config: &AgentConfig) -> Result<Self, StartError> {
         for (setting, ip) in addresses(config) {
-            require_own(setting, ip)?;
+            require_local_address(setting, ip)?;
         }
         let mut api = ApiListeners { http: Vec::new(), https: Vec::new() };
         for address in &config.listeners.http {
@@ -94,11 +94,11 @@ fn addresses(config: &AgentConfig) -> Vec<(&'static str, IpAddr)> {
 
 /// Rejects an address that is not local. Tries to bind instead of listing interfaces, because the
 /// OS may allow non-local binds.
-fn require_own(setting: &'static str, ip: IpAddr) -> Result<(), StartError> {
+fn require_local_address(setting: &'static str, ip: IpAddr) -> Result<(), StartError> {
     match UdpSocket::bind((ip, 0)) {
         Err(error) if error.kind() == io::ErrorKind::AddrNotAvailable => {
-            let has = config::addresses_instead_of(ip, &interfaces::all());
-            Err(StartError::NotHere { setting, ip, has })
+            let has = config::suggest_addresses(ip, &interfaces::all());
+            Err(StartError::AddressNotLocal { setting, ip, has })
         }
         _ => Ok(()),
     }
@@ -139,7 +139,8 @@ fn bind_tcp(address: SocketAddr) -> io::Result<TcpListener> {
 
 /// Binds a Unix socket, replacing a stale socket file left by a crash.
 fn bind_unix(path: &PathBuf) -> io::Result<UnixListener> {
-    let is_socket = fs::symlink_metadata(path).is_ok_and(|found| found.file_type().is_socket());
+    let is_socket =
+        fs::symlink_metadata(path).is_ok_and(|metadata| metadata.file_type().is_socket());
     if is_socket && std::os::unix::net::UnixStream::connect(path).is_err() {
         fs::remove_file(path)?;
     }
@@ -153,12 +154,14 @@ mod tests {
     #[test]
     fn rejects_nonlocal_address_and_lists_alternatives() {
         // Reserved for documentation, so no host has it.
-        let refusal = require_own("bind_addr", [198, 51, 100, 7].into()).unwrap_err().to_string();
-        let rest =
-            refusal.strip_prefix("bind_addr 198.51.100.7 is not an address of this machine; available addresses: ");
-        let named = rest.unwrap().split(", ").next().unwrap();
-        assert!(require_own("bind_addr", named.parse().unwrap()).is_ok(), "{refusal}");
-        assert!(require_own("bind_addr", [0, 0, 0, 0].into()).is_ok());
-        assert!(require_own("bind_addr", [127, 0, 0, 9].into()).is_ok());
+        let error =
+            require_local_address("bind_addr", [198, 51, 100, 7].into()).unwrap_err().to_string();
+        let rest = error.strip_prefix(
+            "bind_addr 198.51.100.7 is not an address of this machine; available addresses: ",
+        );
+        let suggested = rest.unwrap().split(", ").next().unwrap();
+        assert!(require_local_address("bind_addr", suggested.parse().unwrap()).is_ok(), "{error}");
+        assert!(require_local_address("bind_addr", [0, 0, 0, 0].into()).is_ok());
+        assert!(require_local_address("bind_addr", [127, 0, 0, 9].into()).is_ok());
     }
 }

@@ -12,38 +12,38 @@ use tokio::{
     time::{Sleep, sleep},
 };
 
-use crate::Seat;
+use crate::ConnectionPermit;
 
 /// Length of a client's connection preface, in bytes (RFC 9113 section 3.4).
-const PREFACE: usize = 24;
+const PREFACE_LEN: usize = 24;
 
 /// A byte stream whose reads fail as timed out when the client has not sent its HTTP/2 connection
 /// preface in time.
 #[derive(Debug)]
-pub struct Prefaced<S> {
+pub struct PrefaceTimeout<S> {
     stream: S,
     /// Number of bytes of the preface that have not arrived yet.
     missing: usize,
     /// The deadline for the preface; `None` once it has arrived.
-    waiting: Option<Waiting>,
+    waiting: Option<PendingPreface>,
 }
 
 #[derive(Debug)]
-struct Waiting {
+struct PendingPreface {
     deadline: Pin<Box<Sleep>>,
     /// Counts against the client's connection limit until the preface arrives.
-    _seat: Option<Seat>,
+    _permit: Option<ConnectionPermit>,
 }
 
-impl<S> Prefaced<S> {
-    /// Wraps a stream that has not been read yet. `seat` is released once the preface arrives.
-    pub fn within(patience: Duration, stream: S, seat: Option<Seat>) -> Self {
-        let waiting = Waiting { deadline: Box::pin(sleep(patience)), _seat: seat };
-        Self { stream, missing: PREFACE, waiting: Some(waiting) }
+impl<S> PrefaceTimeout<S> {
+    /// Wraps a stream that has not been read yet. `permit` is released once the preface arrives.
+    pub fn new(timeout: Duration, stream: S, permit: Option<ConnectionPermit>) -> Self {
+        let waiting = PendingPreface { deadline: Box::pin(sleep(timeout)), _permit: permit };
+        Self { stream, missing: PREFACE_LEN, waiting: Some(waiting) }
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Prefaced<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for PrefaceTimeout<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -53,8 +53,8 @@ impl<S: AsyncRead + Unpin> AsyncRead for Prefaced<S> {
         let read = Pin::new(&mut self.stream).poll_read(cx, buffer);
         let Some(waiting) = &mut self.waiting else { return read };
         if read.is_pending() {
-            let late = || Err(Error::new(ErrorKind::TimedOut, "no HTTP/2 connection preface"));
-            return waiting.deadline.as_mut().poll(cx).map(|()| late());
+            let timed_out = || Err(Error::new(ErrorKind::TimedOut, "no HTTP/2 connection preface"));
+            return waiting.deadline.as_mut().poll(cx).map(|()| timed_out());
         }
         self.missing = self.missing.saturating_sub(buffer.filled().len() - before);
         if self.missing == 0 {
@@ -64,7 +64,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Prefaced<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Prefaced<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for PrefaceTimeout<S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -104,34 +104,34 @@ mod tests {
     use super::*;
     use crate::Connections;
 
-    const PATIENCE: Duration = Duration::from_secs(10);
+    const TIMEOUT: Duration = Duration::from_secs(10);
 
     #[tokio::test(start_paused = true)]
     async fn slow_preface_times_out() {
-        let (mut client, ours) = duplex(64);
-        let mut prefaced = Prefaced::within(PATIENCE, ours, None);
+        let (mut client, server) = duplex(64);
+        let mut stream = PrefaceTimeout::new(TIMEOUT, server, None);
         for byte in b"PRI * HT" {
             client.write_all(&[*byte]).await.unwrap();
-            assert_eq!(prefaced.read_u8().await.unwrap(), *byte);
+            assert_eq!(stream.read_u8().await.unwrap(), *byte);
             advance(Duration::from_secs(1)).await;
         }
-        let late = prefaced.read_u8().await.unwrap_err();
-        assert_eq!(late.kind(), ErrorKind::TimedOut);
+        let timed_out = stream.read_u8().await.unwrap_err();
+        assert_eq!(timed_out.kind(), ErrorKind::TimedOut);
     }
 
     #[tokio::test(start_paused = true)]
     async fn no_timeout_after_preface() {
-        let (mut client, ours) = duplex(64);
-        let (seats, address) = (Connections::default(), [10, 0, 0, 1].into());
-        let mut prefaced = Prefaced::within(PATIENCE, ours, seats.take(address, 1));
+        let (mut client, server) = duplex(64);
+        let (permits, address) = (Connections::default(), [10, 0, 0, 1].into());
+        let mut stream = PrefaceTimeout::new(TIMEOUT, server, permits.try_acquire(address, 1));
         client.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await.unwrap();
-        prefaced.read_exact(&mut [0; 23]).await.unwrap();
-        assert!(seats.take(address, 1).is_none());
-        prefaced.read_u8().await.unwrap();
-        assert!(seats.take(address, 1).is_some());
-        let silence = tokio::time::timeout(6 * PATIENCE, prefaced.read_u8()).await;
+        stream.read_exact(&mut [0; 23]).await.unwrap();
+        assert!(permits.try_acquire(address, 1).is_none());
+        stream.read_u8().await.unwrap();
+        assert!(permits.try_acquire(address, 1).is_some());
+        let silence = tokio::time::timeout(6 * TIMEOUT, stream.read_u8()).await;
         assert!(silence.is_err(), "{silence:?}");
         client.write_all(b"x").await.unwrap();
-        assert_eq!(prefaced.read_u8().await.unwrap(), b'x');
+        assert_eq!(stream.read_u8().await.unwrap(), b'x');
     }
 }

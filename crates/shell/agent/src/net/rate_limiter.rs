@@ -81,8 +81,8 @@ impl RateLimiter {
     pub(crate) fn reload(&self, limits: RequestLimits) {
         let next = |old: Option<Bucket>, rate: Option<f64>| {
             let rate = rate?;
-            let kept = old.filter(|old| old.rate.total_cmp(&rate).is_eq());
-            Some(kept.unwrap_or_else(|| Bucket::full(rate, Instant::now())))
+            let unchanged = old.filter(|old| old.rate.total_cmp(&rate).is_eq());
+            Some(unchanged.unwrap_or_else(|| Bucket::full(rate, Instant::now())))
         };
         let mut state = self.state();
         *state = State {
@@ -128,7 +128,7 @@ impl RateLimiter {
             limit_enforced = is_enforced,
             "RPC exceeded allowed rate limit"
         );
-        self.shared.metrics.count(Series::of_rate_limit(limit, name));
+        self.shared.metrics.count(Series::rate_limit(limit, name));
         if is_enforced { Err(error) } else { Ok(()) }
     }
 

@@ -10,7 +10,7 @@ pub(crate) struct SocketFiles(Vec<PathBuf>);
 
 impl SocketFiles {
     /// Takes ownership of the socket files. Call this only after the sockets are bound.
-    pub(crate) fn of(listeners: &Listeners) -> Self {
+    pub(crate) fn new(listeners: &Listeners) -> Self {
         let path = |address: &ListenAddr| match address {
             ListenAddr::Unix(path) => Some(path.clone()),
             ListenAddr::Tcp(_) => None,

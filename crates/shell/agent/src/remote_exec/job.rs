@@ -7,12 +7,12 @@ use model::Str;
 use serde::Deserialize;
 use uuid::Uuid;
 
-use super::ShortLived;
+use super::TempFile;
 
 /// The payload of the event.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct Asked {
+pub(super) struct ExecEvent {
     prefix: String,
     pub(super) session: Str,
 }
@@ -20,7 +20,7 @@ pub(super) struct Asked {
 /// JSON form of a job in the KV store.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Written {
+struct JobSpec {
     #[serde(default)]
     command: String,
     #[serde(default)]
@@ -45,16 +45,16 @@ pub(super) struct Job {
 
 /// A job prepared for execution.
 #[derive(Debug)]
-pub(super) struct Work {
+pub(super) struct PreparedJob {
     /// A program and its arguments.
     pub(super) args: Vec<Str>,
     /// Keeps the script file alive while the job runs.
-    _script: Option<ShortLived>,
+    _script: Option<TempFile>,
 }
 
-impl Asked {
+impl ExecEvent {
     pub(super) fn read(payload: &[u8]) -> Option<Self> {
-        serde_json::from_slice(payload).ok().filter(|asked: &Self| !asked.session.is_empty())
+        serde_json::from_slice(payload).ok().filter(|event: &Self| !event.session.is_empty())
     }
 
     /// Returns the key `name` under the job's prefix.
@@ -66,7 +66,7 @@ impl Asked {
 
 impl Job {
     pub(super) fn read(value: &[u8]) -> Option<Self> {
-        let Written { command, args, script, wait } = serde_json::from_slice(value).ok()?;
+        let JobSpec { command, args, script, wait } = serde_json::from_slice(value).ok()?;
         Some(Self {
             command,
             args: args.unwrap_or_default(),
@@ -76,23 +76,23 @@ impl Job {
     }
 
     /// Prepares the command line: the explicit arguments, or a shell running the command or script.
-    pub(super) fn work(&self) -> Result<Work, String> {
+    pub(super) fn prepare(&self) -> Result<PreparedJob, String> {
         if !self.args.is_empty() {
-            return Ok(Work { args: self.args.clone(), _script: None });
+            return Ok(PreparedJob { args: self.args.clone(), _script: None });
         }
         let shell = std::env::var("SHELL").ok().filter(|shell| !shell.is_empty());
         let shell = shell.unwrap_or_else(|| "/bin/sh".to_owned());
-        let by_shell = |command: &str| vec![shell.as_str().into(), "-c".into(), command.into()];
+        let shell_args = |command: &str| vec![shell.as_str().into(), "-c".into(), command.into()];
         if self.script.is_empty() {
-            return Ok(Work { args: by_shell(&self.command), _script: None });
+            return Ok(PreparedJob { args: shell_args(&self.command), _script: None });
         }
         let path = std::env::temp_dir().join(format!("rexec-{}", Uuid::new_v4()));
         let failed = |cause| format!("cannot write {}: {cause}", path.display());
         let mut file =
             File::options().write(true).create_new(true).mode(0o700).open(&path).map_err(failed)?;
-        let script = ShortLived(path.clone());
+        let script = TempFile(path.clone());
         file.write_all(&self.script).map_err(failed)?;
-        Ok(Work { args: by_shell(&path.to_string_lossy()), _script: Some(script) })
+        Ok(PreparedJob { args: shell_args(&path.to_string_lossy()), _script: Some(script) })
     }
 }
 
@@ -102,20 +102,20 @@ mod tests {
 
     #[test]
     fn parses_event_and_job() {
-        let asked = Asked::read(br#"{"Prefix":"_rexec","Session":"1-2"}"#).unwrap();
-        assert_eq!(asked.key("job"), "_rexec/1-2/job");
-        assert!(Asked::read(b"{}").is_none() && Asked::read(b"x").is_none());
+        let event = ExecEvent::read(br#"{"Prefix":"_rexec","Session":"1-2"}"#).unwrap();
+        assert_eq!(event.key("job"), "_rexec/1-2/job");
+        assert!(ExecEvent::read(b"{}").is_none() && ExecEvent::read(b"x").is_none());
         let job = Job::read(br#"{"Command":"uptime","Wait":2000000000}"#).unwrap();
         assert_eq!(job.wait, Duration::from_secs(2));
-        assert_eq!(job.work().unwrap().args[1..], ["-c".into(), "uptime".into()]);
+        assert_eq!(job.prepare().unwrap().args[1..], ["-c".into(), "uptime".into()]);
         let job = Job::read(br#"{"Args":["ls","-l"],"Script":null}"#).unwrap();
-        assert_eq!(job.work().unwrap().args, ["ls".into(), "-l".into()]);
+        assert_eq!(job.prepare().unwrap().args, ["ls".into(), "-l".into()]);
     }
 
     #[test]
     fn script_file_is_deleted_on_drop() {
         let job = Job::read(br#"{"Script":"ZWNobyBoaQ=="}"#).unwrap();
-        let work = job.work().unwrap();
+        let work = job.prepare().unwrap();
         let path = work.args[2].to_string();
         assert_eq!(std::fs::read_to_string(&path).unwrap(), "echo hi");
         drop(work);

@@ -9,38 +9,38 @@ use tokio::{
 };
 
 /// Maximum chunk size, in bytes.
-const LARGEST: usize = 4 * 1024;
+const MAX_CHUNK_BYTES: usize = 4 * 1024;
 /// Idle time after which a partial chunk is flushed.
-const IDLE: Duration = Duration::from_millis(500);
+const IDLE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Chunked reader of a running program's output.
-pub(super) struct Pieces<R> {
+pub(super) struct OutputChunks<R> {
     output: R,
     /// Maximum interval between chunks.
     wait: Duration,
-    is_over: bool,
+    is_eof: bool,
 }
 
-impl<R: AsyncRead + Unpin> Pieces<R> {
+impl<R: AsyncRead + Unpin> OutputChunks<R> {
     pub(super) const fn new(output: R, wait: Duration) -> Self {
-        Self { output, wait, is_over: false }
+        Self { output, wait, is_eof: false }
     }
 
     /// Returns the next chunk, or `None` at EOF. An empty chunk is a heartbeat, without which the
     /// CLI considers the node lost.
     pub(super) async fn next(&mut self) -> Option<Bytes> {
         let due = Instant::now() + self.wait;
-        let mut piece = BytesMut::with_capacity(LARGEST);
-        while !self.is_over && piece.len() < LARGEST {
-            let until = if piece.is_empty() { due } else { due.min(Instant::now() + IDLE) };
-            let mut room = (&mut self.output).take((LARGEST - piece.len()) as u64);
-            match timeout_at(until, room.read_buf(&mut piece)).await {
+        let mut chunk = BytesMut::with_capacity(MAX_CHUNK_BYTES);
+        while !self.is_eof && chunk.len() < MAX_CHUNK_BYTES {
+            let until = if chunk.is_empty() { due } else { due.min(Instant::now() + IDLE_TIMEOUT) };
+            let mut limited = (&mut self.output).take((MAX_CHUNK_BYTES - chunk.len()) as u64);
+            match timeout_at(until, limited.read_buf(&mut chunk)).await {
                 Ok(Ok(1..)) => {}
-                Ok(_) => self.is_over = true,
-                Err(_) => return Some(piece.freeze()),
+                Ok(_) => self.is_eof = true,
+                Err(_) => return Some(chunk.freeze()),
             }
         }
-        (!piece.is_empty()).then(|| piece.freeze())
+        (!chunk.is_empty()).then(|| chunk.freeze())
     }
 }
 
@@ -52,8 +52,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn emits_chunk_or_heartbeat_within_interval() {
-        let (mut program, output) = tokio::io::duplex(LARGEST);
-        let mut pieces = Pieces::new(output, Duration::from_secs(2));
+        let (mut program, output) = tokio::io::duplex(MAX_CHUNK_BYTES);
+        let mut chunks = OutputChunks::new(output, Duration::from_secs(2));
         let print = async {
             // Each byte arrives before the idle timeout would flush the previous one.
             for _ in 0..20 {
@@ -61,22 +61,22 @@ mod tests {
                 sleep(Duration::from_millis(400)).await;
             }
             sleep(Duration::from_secs(3)).await;
-            program.write_all(&[b'x'; LARGEST + 1]).await.unwrap();
+            program.write_all(&[b'x'; MAX_CHUNK_BYTES + 1]).await.unwrap();
             drop(program);
         };
-        let hear = async {
+        let consume = async {
             let (mut sizes, mut last) = (Vec::new(), Instant::now());
-            while let Some(piece) = pieces.next().await {
+            while let Some(chunk) = chunks.next().await {
                 let now = Instant::now();
                 assert!(now.saturating_duration_since(last) <= Duration::from_secs(2));
                 last = now;
-                sizes.push(piece.len());
+                sizes.push(chunk.len());
             }
             sizes
         };
-        let ((), sizes) = tokio::join!(print, hear);
-        assert_eq!(sizes.iter().sum::<usize>(), 20 + LARGEST + 1);
+        let ((), sizes) = tokio::join!(print, consume);
+        assert_eq!(sizes.iter().sum::<usize>(), 20 + MAX_CHUNK_BYTES + 1);
         assert!(sizes.contains(&0), "silence produces heartbeats: {sizes:?}");
-        assert_eq!(sizes[sizes.len() - 2..], [LARGEST, 1]);
+        assert_eq!(sizes[sizes.len() - 2..], [MAX_CHUNK_BYTES, 1]);
     }
 }

@@ -12,7 +12,7 @@ use crate::StartError;
 
 const LOCK: &str = "agent.lock";
 /// Maximum length of a process ID, in digits.
-const DIGITS: u64 = 20;
+const MAX_PID_DIGITS: u64 = 20;
 
 /// The lock on a data directory, released on drop.
 #[derive(Debug)]
@@ -26,7 +26,7 @@ impl DataDir {
     ///
     /// # Errors
     /// Fails if it cannot be created or written, or another agent holds the lock.
-    pub(crate) fn take(directory: &Path) -> Result<Self, StartError> {
+    pub(crate) fn acquire(directory: &Path) -> Result<Self, StartError> {
         let failed = |path: &Path, cause| StartError::Data {
             path: path.to_owned(),
             cause: with_user(cause),
@@ -34,8 +34,8 @@ impl DataDir {
         if directory.exists() && !directory.is_dir() {
             return Err(StartError::NotDirectory { path: directory.to_owned() });
         }
-        let made = DirBuilder::new().recursive(true).mode(0o700).create(directory);
-        made.map_err(|cause| failed(directory, cause))?;
+        let created = DirBuilder::new().recursive(true).mode(0o700).create(directory);
+        created.map_err(|cause| failed(directory, cause))?;
         let path = directory.join(LOCK);
         let mut options = File::options();
         options.read(true).write(true).create(true).truncate(false).mode(0o600);
@@ -56,7 +56,7 @@ impl DataDir {
 
 /// Replaces a bind error with "already running" if another agent holds this data directory, since
 /// choosing other ports would not help.
-pub(crate) fn or_runs_already(error: StartError, directory: Option<&Path>) -> StartError {
+pub(crate) fn explain_bind_error(error: StartError, directory: Option<&Path>) -> StartError {
     let lock = match (&error, directory) {
         (StartError::Bind { .. } | StartError::BindDns { .. }, Some(directory)) => {
             File::open(directory.join(LOCK)).ok()
@@ -67,7 +67,7 @@ pub(crate) fn or_runs_already(error: StartError, directory: Option<&Path>) -> St
         (Some(lock), Some(path))
             if matches!(lock.try_lock_shared(), Err(TryLockError::WouldBlock)) =>
         {
-            StartError::RunsAlready { process: holder(&lock), path: path.to_owned() }
+            StartError::AlreadyRunning { process: holder(&lock), path: path.to_owned() }
         }
         _ => error,
     }
@@ -93,7 +93,7 @@ fn with_user(cause: io::Error) -> io::Error {
 fn holder(lock: &File) -> String {
     let mut text = String::new();
     // Another program may have written the file, so show only a valid number.
-    let _ = lock.take(DIGITS).read_to_string(&mut text);
+    let _ = lock.take(MAX_PID_DIGITS).read_to_string(&mut text);
     text.parse::<u32>().map(|process| format!(" (process {process})")).unwrap_or_default()
 }
 
@@ -104,10 +104,10 @@ mod tests {
     #[test]
     fn second_lock_fails_and_names_the_holder() {
         let directory = tempfile::tempdir().unwrap();
-        let first = DataDir::take(directory.path()).unwrap();
-        let refused = DataDir::take(directory.path()).unwrap_err().to_string();
+        let first = DataDir::acquire(directory.path()).unwrap();
+        let error = DataDir::acquire(directory.path()).unwrap_err().to_string();
         assert_eq!(
-            refused,
+            error,
             format!(
                 "data directory \"{}\" is in use by another agent (process {}); stop that agent or give this one another data directory",
                 directory.path().display(),
@@ -115,12 +115,12 @@ mod tests {
             )
         );
         let port_taken = || StartError::BindDns { cause: io::ErrorKind::AddrInUse.into() };
-        let text = or_runs_already(port_taken(), Some(directory.path())).to_string();
+        let text = explain_bind_error(port_taken(), Some(directory.path())).to_string();
         let begin = format!("this agent already runs (process {}): ", std::process::id());
         assert!(text.starts_with(&begin), "{text}");
         drop(first);
-        let text = or_runs_already(port_taken(), Some(directory.path())).to_string();
+        let text = explain_bind_error(port_taken(), Some(directory.path())).to_string();
         assert!(text.starts_with("failed to listen for DNS"), "{text}");
-        assert!(DataDir::take(directory.path()).is_ok());
+        assert!(DataDir::acquire(directory.path()).is_ok());
     }
 }

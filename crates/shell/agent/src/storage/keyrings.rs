@@ -41,17 +41,17 @@ pub enum PoolError {
     Unreadable(KeyError),
     /// The pool rejected the operation.
     #[error("{0}")]
-    Refused(String),
+    Rejected(String),
 }
 
 /// The keys of both pools. Clones share them.
 #[derive(Clone, Debug)]
 pub struct Keyrings {
-    pools: Arc<[Kept; 2]>,
+    pools: Arc<[PoolKeyring; 2]>,
 }
 
 #[derive(Debug)]
-struct Kept {
+struct PoolKeyring {
     pool: Pool,
     /// `None` if the keyring is not persisted.
     file: Option<PathBuf>,
@@ -66,33 +66,33 @@ impl Keyrings {
     ) -> Result<Self, StartError> {
         let directory =
             data_dir.filter(|_| !configured.in_memory).map(|directory| directory.join("serf"));
-        let kept = |pool, name| Kept::open(pool, directory.as_deref(), name, configured);
-        let pools = [kept(Pool::Wan, "remote.keyring")?, kept(Pool::Lan, "local.keyring")?];
+        let entry = |pool, name| PoolKeyring::open(pool, directory.as_deref(), name, configured);
+        let pools = [entry(Pool::Wan, "remote.keyring")?, entry(Pool::Lan, "local.keyring")?];
         Ok(Self { pools: Arc::new(pools) })
     }
 
     /// Returns the keys of each pool.
     pub fn list(&self) -> [(Pool, Result<Vec<GossipKey>, PoolError>); 2] {
-        self.pools.each_ref().map(|kept| {
-            let keys = kept.keyring.lock().keys().to_vec();
+        self.pools.each_ref().map(|entry| {
+            let keys = entry.keyring.lock().keys().to_vec();
             let empty = "Keyring is empty (encryption not enabled)".to_owned();
-            let found = if keys.is_empty() { Err(PoolError::Refused(empty)) } else { Ok(keys) };
-            (kept.pool, found)
+            let found = if keys.is_empty() { Err(PoolError::Rejected(empty)) } else { Ok(keys) };
+            (entry.pool, found)
         })
     }
 
     /// Applies a change to each pool. A pool that rejects it is left unchanged.
     pub fn change(&self, change: KeyChange, key: &str) -> [(Pool, Result<(), PoolError>); 2] {
-        self.pools.each_ref().map(|kept| (kept.pool, kept.change(change, key)))
+        self.pools.each_ref().map(|entry| (entry.pool, entry.change(change, key)))
     }
 
     /// Returns `true` if gossip encryption is enabled.
-    pub fn is_on(&self) -> bool {
+    pub fn is_enabled(&self) -> bool {
         self.list().iter().any(|(_, keys)| keys.is_ok())
     }
 }
 
-impl Kept {
+impl PoolKeyring {
     fn open(
         pool: Pool,
         directory: Option<&Path>,
@@ -101,7 +101,7 @@ impl Kept {
     ) -> Result<Self, StartError> {
         let file = directory.map(|directory| directory.join(name));
         let text = file.as_deref().map_or(Ok(String::new()), small_file::read)?;
-        let first = configured.first.clone();
+        let first = configured.initial_key.clone();
         let keyring = if text.is_empty() {
             if let Some(file) = file.as_deref().filter(|file| file.exists()) {
                 tracing::warn!(file = %file.display(), "the keyring file is empty; only the key of encrypt is installed");
@@ -110,9 +110,9 @@ impl Kept {
             if let (Some(directory), Some(file)) = (directory, &file)
                 && !keyring.keys().is_empty()
             {
-                let made = DirBuilder::new().recursive(true).mode(0o700).create(directory);
+                let created = DirBuilder::new().recursive(true).mode(0o700).create(directory);
                 let failed = |cause| StartError::Data { path: directory.to_owned(), cause };
-                made.map_err(failed)?;
+                created.map_err(failed)?;
                 write(file, &keyring)?;
             }
             keyring
@@ -133,12 +133,12 @@ impl Kept {
     fn change(&self, change: KeyChange, key: &str) -> Result<(), PoolError> {
         let key = GossipKey::parse(key).map_err(|error| match error {
             KeyError::Encoding(_) => PoolError::Unreadable(error),
-            _ => PoolError::Refused(error.to_string()),
+            _ => PoolError::Rejected(error.to_string()),
         })?;
         let mut keyring = self.keyring.lock();
         if keyring.keys().is_empty() {
             let off = "No keyring to modify (encryption not enabled)";
-            return Err(PoolError::Refused(off.to_owned()));
+            return Err(PoolError::Rejected(off.to_owned()));
         }
         let mut next = keyring.clone();
         let changed = match change {
@@ -146,13 +146,13 @@ impl Kept {
                 next.install(key);
                 Ok(())
             }
-            KeyChange::Use => next.put_to_use(&key),
+            KeyChange::Use => next.set_primary(&key),
             KeyChange::Remove => next.remove(&key),
         };
-        changed.map_err(|error| PoolError::Refused(error.to_string()))?;
+        changed.map_err(|error| PoolError::Rejected(error.to_string()))?;
         if let Some(file) = &self.file {
             write(file, &next).map_err(|error| {
-                PoolError::Refused(format!("Failed to write keyring file: {error}"))
+                PoolError::Rejected(format!("Failed to write keyring file: {error}"))
             })?;
         }
         *keyring = next;
@@ -185,7 +185,7 @@ mod tests {
     const NEW: &str = "qxycTi/SsePj/TZzCBmNXw==";
 
     fn configured(key: &str) -> GossipKeys {
-        GossipKeys { first: GossipKey::parse(key).ok(), in_memory: false }
+        GossipKeys { initial_key: GossipKey::parse(key).ok(), in_memory: false }
     }
 
     fn keys(keyrings: &Keyrings) -> Vec<Vec<String>> {
@@ -208,18 +208,18 @@ mod tests {
             let mode = std::fs::metadata(&path).unwrap().permissions().mode();
             assert_eq!(mode & 0o777, 0o600, "{name}");
             std::fs::write(&path, "[\"nonsense\"]").unwrap();
-            let refused = Keyrings::open(&configured(OLD), Some(folder.path())).unwrap_err();
-            assert!(!refused.to_string().contains("nonsense"), "{refused}");
+            let error = Keyrings::open(&configured(OLD), Some(folder.path())).unwrap_err();
+            assert!(!error.to_string().contains("nonsense"), "{error}");
         }
     }
 
     #[test]
     fn rejects_changes_when_encryption_is_disabled() {
-        let none = GossipKeys { first: None, in_memory: true };
+        let none = GossipKeys { initial_key: None, in_memory: true };
         let keyrings = Keyrings::open(&none, None).unwrap();
-        assert!(!keyrings.is_on());
-        let said = keyrings.change(KeyChange::Install, NEW)[0].1.clone().unwrap_err();
-        assert_eq!(said.to_string(), "No keyring to modify (encryption not enabled)");
+        assert!(!keyrings.is_enabled());
+        let error = keyrings.change(KeyChange::Install, NEW)[0].1.clone().unwrap_err();
+        assert_eq!(error.to_string(), "No keyring to modify (encryption not enabled)");
         let unreadable = PoolError::Unreadable(KeyError::Encoding(4));
         assert_eq!(keyrings.change(KeyChange::Use, "short")[1].1, Err(unreadable));
     }

@@ -8,7 +8,7 @@ use crate::{StartError, storage::small_file};
 
 /// The node's ID and its origin.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Settled {
+pub(crate) struct ResolvedNodeId {
     pub(crate) id: String,
     origin: Origin,
 }
@@ -27,10 +27,10 @@ enum Origin {
 /// # Errors
 /// Fails if the file is corrupt and no ID is configured. The catalog reserves the node name for the
 /// old ID, so registrations with a new one would be rejected.
-pub(crate) fn settle(id: &NodeId, data_dir: Option<&Path>) -> Result<Settled, StartError> {
+pub(crate) fn resolve(id: &NodeId, data_dir: Option<&Path>) -> Result<ResolvedNodeId, StartError> {
     let is_configured = matches!(id, NodeId::Configured(_));
     let origin = if is_configured { Origin::Configured } else { Origin::Generated };
-    let new = Settled { id: id.as_str().to_owned(), origin };
+    let new = ResolvedNodeId { id: id.as_str().to_owned(), origin };
     let Some(directory) = data_dir else { return Ok(new) };
     let path = directory.join("node-id");
     let stored = match fs::read(&path) {
@@ -40,7 +40,7 @@ pub(crate) fn settle(id: &NodeId, data_dir: Option<&Path>) -> Result<Settled, St
     };
     match stored {
         Some(id) if id == new.id || (!is_configured && uuid::Uuid::parse_str(&id).is_ok()) => {
-            return Ok(Settled { id, origin: Origin::Stored });
+            return Ok(ResolvedNodeId { id, origin: Origin::Stored });
         }
         // Provisioning tools create empty files; before the first start no ID can have been lost.
         Some(text) if text.is_empty() && !directory.join("raft/raft.db").exists() => {}
@@ -51,7 +51,7 @@ pub(crate) fn settle(id: &NodeId, data_dir: Option<&Path>) -> Result<Settled, St
     Ok(new)
 }
 
-impl Settled {
+impl ResolvedNodeId {
     /// Warns if only one of `node-id` and the Raft log was there. Operators remove either on
     /// purpose, and a crash during the first start leaves only `node-id`, so neither is an error.
     pub(crate) fn warn_of_missing_files(&self, has_new_log: bool, data_dir: Option<&Path>) {
@@ -81,21 +81,21 @@ mod tests {
     fn rejects_corrupt_file_without_overwriting_it() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("node-id");
-        let settle = |id: NodeId| settle(&id, Some(directory.path()));
+        let resolve = |id: NodeId| resolve(&id, Some(directory.path()));
         fs::write(&path, "").unwrap();
-        assert_eq!(settle(NodeId::Proposed(OLD.into())).unwrap().origin, Origin::Generated);
-        let stored = Settled { id: OLD.into(), origin: Origin::Stored };
-        assert_eq!(settle(NodeId::Proposed(NEW.into())).unwrap(), stored);
+        assert_eq!(resolve(NodeId::Proposed(OLD.into())).unwrap().origin, Origin::Generated);
+        let stored = ResolvedNodeId { id: OLD.into(), origin: Origin::Stored };
+        assert_eq!(resolve(NodeId::Proposed(NEW.into())).unwrap(), stored);
 
         fs::create_dir(directory.path().join("raft")).unwrap();
         fs::write(directory.path().join("raft/raft.db"), "").unwrap();
         for damaged in [&b""[..], b"11111111-1111", b"\xff\xfe", &[0; 36]] {
             fs::write(&path, damaged).unwrap();
-            let error = settle(NodeId::Proposed(NEW.into())).unwrap_err().to_string();
+            let error = resolve(NodeId::Proposed(NEW.into())).unwrap_err().to_string();
             assert!(error.starts_with(&format!("{path:?} does not contain a UUID; ")), "{error}");
             assert_eq!(fs::read(&path).unwrap(), damaged);
         }
-        assert_eq!(settle(NodeId::Configured(NEW.into())).unwrap().id, NEW);
+        assert_eq!(resolve(NodeId::Configured(NEW.into())).unwrap().id, NEW);
         assert_eq!(fs::read_to_string(&path).unwrap(), NEW);
     }
 }

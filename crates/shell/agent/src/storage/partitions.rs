@@ -12,34 +12,34 @@ use server::{ClusterClient, RpcError};
 
 use crate::{
     StartError,
-    local::{Catalog, cluster_catalog::ClusterCatalog, departure},
+    local::{Catalog, cluster_catalog::ClusterCatalog, leave_partition_commands},
     storage::small_file,
 };
 
 /// Delay between deregistration attempts.
-const RETRY: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The partitions that an agent was in before.
 #[derive(Debug, Default)]
-pub(crate) struct Former {
+pub(crate) struct FormerPartitions {
     partitions: Vec<Str>,
     file: Option<PathBuf>,
 }
 
-impl Former {
-    /// Reads the file and adds `own` before anything is registered there, so an agent that is moved
+impl FormerPartitions {
+    /// Reads the file and adds `current` before anything is registered there, so an agent that is moved
     /// twice in quick succession leaves both former partitions.
-    pub(crate) fn settle(own: &str, data_dir: Option<&Path>) -> Result<Self, StartError> {
+    pub(crate) fn load(current: &str, data_dir: Option<&Path>) -> Result<Self, StartError> {
         let Some(directory) = data_dir else { return Ok(Self::default()) };
         let path = directory.join("node-partitions");
         let text = small_file::read(&path)?;
         let mut known: Vec<&str> = text.lines().map(str::trim).collect();
         known.retain(|line| !line.is_empty());
-        if !known.contains(&own) {
-            known.push(own);
+        if !known.contains(&current) {
+            known.push(current);
             small_file::replace(&path, &known.join("\n"))?;
         }
-        known.retain(|partition| *partition != own);
+        known.retain(|partition| *partition != current);
         Ok(Self { partitions: known.into_iter().map(Str::from).collect(), file: Some(path) })
     }
 
@@ -47,13 +47,13 @@ impl Former {
     /// its new partition.
     pub(crate) async fn leave(self, node: &Node, cluster: &ClusterClient) {
         let Some(file) = self.file.filter(|_| !self.partitions.is_empty()) else { return };
-        let mut is_told = false;
+        let mut has_warned = false;
         for partition in &self.partitions {
             while let Err(error) = leave(partition, node, cluster).await {
-                if !std::mem::replace(&mut is_told, true) {
+                if !std::mem::replace(&mut has_warned, true) {
                     tracing::warn!(%error, %partition, "failed to deregister this node from its former partition; retrying");
                 }
-                tokio::time::sleep(RETRY).await;
+                tokio::time::sleep(RETRY_INTERVAL).await;
             }
             tracing::info!(%partition, "this node has left its former partition");
         }
@@ -68,7 +68,7 @@ async fn leave(partition: &Str, node: &Node, cluster: &ClusterClient) -> Result<
     cluster.ready().await?;
     let catalog = ClusterCatalog { cluster: cluster.clone(), partition: partition.clone() };
     let rows = catalog.node_rows(&node.node).await.map_err(RpcError::Internal)?;
-    for command in departure(node, partition, &rows) {
+    for command in leave_partition_commands(node, partition, &rows) {
         cluster.command(&Caller::Agent, command).await?;
     }
     Ok(())
@@ -83,15 +83,17 @@ mod tests {
     #[test]
     fn tracks_partitions_until_they_are_left() {
         let directory = tempfile::tempdir().unwrap();
-        let settle = |own: &str| Former::settle(own, Some(directory.path())).unwrap().partitions;
-        assert_eq!(settle("ops"), [""; 0].map(Str::from));
-        assert_eq!(settle("ops"), [""; 0].map(Str::from));
-        assert_eq!(settle("dev"), ["ops"].map(Str::from));
-        assert_eq!(settle("default"), ["ops", "dev"].map(Str::from));
-        assert_eq!(settle("ops"), ["dev", "default"].map(Str::from));
+        let load = |current: &str| {
+            FormerPartitions::load(current, Some(directory.path())).unwrap().partitions
+        };
+        assert_eq!(load("ops"), [""; 0].map(Str::from));
+        assert_eq!(load("ops"), [""; 0].map(Str::from));
+        assert_eq!(load("dev"), ["ops"].map(Str::from));
+        assert_eq!(load("default"), ["ops", "dev"].map(Str::from));
+        assert_eq!(load("ops"), ["dev", "default"].map(Str::from));
         let text = fs::read_to_string(directory.path().join("node-partitions")).unwrap();
         assert_eq!(text, "ops\ndev\ndefault");
-        let nowhere = Former::settle("ops", None).unwrap();
-        assert!(nowhere.partitions.is_empty() && nowhere.file.is_none());
+        let in_memory = FormerPartitions::load("ops", None).unwrap();
+        assert!(in_memory.partitions.is_empty() && in_memory.file.is_none());
     }
 }

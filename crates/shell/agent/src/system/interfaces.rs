@@ -19,9 +19,13 @@ pub(crate) fn all() -> Vec<Interface> {
             names.push(name.clone());
             names.len() - 1
         });
-        let Some(ip) = row.address.as_ref().and_then(ip_of) else { continue };
+        let Some(ip) = row.address.as_ref().and_then(to_ip) else { continue };
         let interface = Interface {
-            prefix: row.netmask.as_ref().and_then(ip_of).map_or_else(|| whole(ip), ones),
+            prefix: row
+                .netmask
+                .as_ref()
+                .and_then(to_ip)
+                .map_or_else(|| host_prefix_len(ip), prefix_len),
             ip,
             flags: InterfaceFlags {
                 up: row.flags.contains(Flags::IFF_UP),
@@ -48,7 +52,7 @@ fn read(path: &str) -> String {
     fs::read_to_string(path).unwrap_or_default()
 }
 
-fn ip_of(address: &SockaddrStorage) -> Option<IpAddr> {
+fn to_ip(address: &SockaddrStorage) -> Option<IpAddr> {
     match (address.as_sockaddr_in(), address.as_sockaddr_in6()) {
         (Some(v4), _) => Some(v4.ip().into()),
         (_, Some(v6)) => Some(v6.ip().into()),
@@ -56,15 +60,15 @@ fn ip_of(address: &SockaddrStorage) -> Option<IpAddr> {
     }
 }
 
-fn ones(mask: IpAddr) -> u8 {
-    let ones = match mask {
+fn prefix_len(mask: IpAddr) -> u8 {
+    let prefix_len = match mask {
         IpAddr::V4(mask) => mask.to_bits().leading_ones(),
         IpAddr::V6(mask) => mask.to_bits().leading_ones(),
     };
-    u8::try_from(ones).unwrap_or_default()
+    u8::try_from(prefix_len).unwrap_or_default()
 }
 
-fn whole(ip: IpAddr) -> u8 {
+fn host_prefix_len(ip: IpAddr) -> u8 {
     if ip.is_ipv4() { 32 } else { 128 }
 }
 
@@ -77,26 +81,26 @@ fn default_routes(ipv4: &str, ipv6: &str) -> BTreeSet<String> {
     let is_used = |flags: &str| number(flags).is_some_and(|flags| flags & (UP | REJECT) == UP);
     let all_zero = |text: &str| text.bytes().all(|byte| byte == b'0');
     // Interface, destination, gateway, flags, counters, metric, mask, …
-    let of_ipv4 = ipv4.lines().filter_map(|line| {
+    let ipv4_routes = ipv4.lines().filter_map(|line| {
         let columns: Vec<&str> = line.split_whitespace().collect();
         let [name, to, _, flags, _, _, metric, mask, ..] = columns.as_slice() else { return None };
         let is_default = all_zero(to) && all_zero(mask) && is_used(flags);
         is_default.then_some((metric.parse::<u32>().ok()?, *name))
     });
     // Destination, its prefix, source, its prefix, next hop, metric, counters, flags, interface.
-    let of_ipv6 = ipv6.lines().filter_map(|line| {
+    let ipv6_routes = ipv6.lines().filter_map(|line| {
         let columns: Vec<&str> = line.split_whitespace().collect();
         let [to, prefix, .., metric, _, _, flags, name] = columns.as_slice() else { return None };
         let is_default = all_zero(to) && all_zero(prefix) && is_used(flags) && *name != "lo";
         is_default.then_some((number(metric)?, *name))
     });
     let best = |routes: Vec<(u32, &str)>| {
-        let least = routes.iter().map(|(metric, _)| *metric).min();
-        let best = routes.into_iter().filter(|(metric, _)| Some(*metric) == least);
+        let min_metric = routes.iter().map(|(metric, _)| *metric).min();
+        let best = routes.into_iter().filter(|(metric, _)| Some(*metric) == min_metric);
         best.map(|(_, name)| name.to_owned()).collect::<BTreeSet<String>>()
     };
-    let found = best(of_ipv4.collect());
-    if found.is_empty() { best(of_ipv6.collect()) } else { found }
+    let found = best(ipv4_routes.collect());
+    if found.is_empty() { best(ipv6_routes.collect()) } else { found }
 }
 
 #[cfg(test)]
@@ -107,9 +111,9 @@ mod tests {
 
     #[test]
     fn finds_loopback_interface() {
-        let own = all().into_iter().find(|at| at.ip == Ipv4Addr::LOCALHOST).unwrap();
-        assert!(own.flags.loopback && own.flags.up);
-        assert_eq!(own.prefix, 8);
+        let loopback = all().into_iter().find(|at| at.ip == Ipv4Addr::LOCALHOST).unwrap();
+        assert!(loopback.flags.loopback && loopback.flags.up);
+        assert_eq!(loopback.prefix, 8);
     }
 
     #[test]

@@ -20,7 +20,7 @@ const WITH_HOST: [&str; 2] = ["runtime.alloc_bytes", "runtime.num_goroutines"];
 
 /// Returns gauges for the legacy names that differ from the current ones, unlabelled and summed
 /// over their series.
-pub(super) fn of(gauges: &[Gauge], names: &MetricNames, host: &str) -> Vec<Gauge> {
+pub(super) fn legacy_gauges(gauges: &[Gauge], names: &MetricNames, host: &str) -> Vec<Gauge> {
     let (old, host) =
         if names.host.is_empty() { (&WITH_HOST[..], host) } else { (&WITHOUT_HOST[..], "") };
     if host == names.host {

@@ -44,9 +44,9 @@ mod tests {
     async fn skips_addresses_without_a_listener() {
         let daemon = UdpSocket::bind("127.0.0.1:0").await.unwrap();
         // A connected socket holds its port and refuses packets of others.
-        let deaf = UdpSocket::bind("127.0.0.1:0").await.unwrap();
-        deaf.connect(daemon.local_addr().unwrap()).await.unwrap();
-        let addresses = [&deaf, &daemon].map(|socket| socket.local_addr().unwrap());
+        let rejecting = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+        rejecting.connect(daemon.local_addr().unwrap()).await.unwrap();
+        let addresses = [&rejecting, &daemon].map(|socket| socket.local_addr().unwrap());
         let socket = send_first(&addresses, &mut 0, b"a:1|c\n").await.unwrap();
         assert_eq!(socket.peer_addr().unwrap(), addresses[1]);
         assert_eq!(daemon.recv(&mut [0; 10]).await.unwrap(), 6);

@@ -33,15 +33,15 @@ impl Gauge {
 }
 
 /// Collects all gauges except those of peerings, without prefix or host name.
-pub(super) fn of_agent(agent: &Agent) -> Vec<Gauge> {
-    let mut gauges = of_process();
-    gauges.extend(of_servers(agent));
-    gauges.extend(of_rows(agent));
-    gauges.extend(of_certificates(agent));
+pub(super) fn agent_gauges(agent: &Agent) -> Vec<Gauge> {
+    let mut gauges = process_gauges();
+    gauges.extend(server_gauges(agent));
+    gauges.extend(usage_gauges(agent));
+    gauges.extend(certificate_gauges(agent));
     gauges
 }
 
-fn of_process() -> Vec<Gauge> {
+fn process_gauges() -> Vec<Gauge> {
     let mut gauges = vec![
         Gauge::new("version", 1_u64).with("version", COMPATIBLE_VERSION).with("pre_release", ""),
     ];
@@ -56,25 +56,26 @@ fn of_process() -> Vec<Gauge> {
     gauges
 }
 
-fn of_servers(agent: &Agent) -> Vec<Gauge> {
+fn server_gauges(agent: &Agent) -> Vec<Gauge> {
     let (status, server) = (agent.cluster().status(), agent.server());
-    let leads = status.servers.iter().any(|one| one.is_leader && &*one.id == agent.node_id());
+    let is_leader =
+        status.servers.iter().any(|member| member.is_leader && &*member.id == agent.node_id());
     let servers = status.servers.len();
-    let voters = status.servers.iter().filter(|one| one.is_voter).count();
-    let healthy = if leads { voters } else { 0 };
+    let voters = status.servers.iter().filter(|member| member.is_voter).count();
+    let healthy = if is_leader { voters } else { 0 };
     vec![
         Gauge::new("raft.applied_index", status.index),
         Gauge::new("raft.last_index", status.index),
         Gauge::new("raft.peers", servers),
-        Gauge::new("server.isLeader", u64::from(leads)),
-        Gauge::new("autopilot.healthy", u64::from(leads)),
+        Gauge::new("server.isLeader", u64::from(is_leader)),
+        Gauge::new("autopilot.healthy", u64::from(is_leader)),
         Gauge::new("autopilot.failure_tolerance", failure_tolerance(voters, healthy)),
         Gauge::new("rpc.queries_blocking", server.waiting_readers()),
-        Gauge::new("session_ttl.active", server.sessions_with_an_end()),
+        Gauge::new("session_ttl.active", server.ttl_session_count()),
     ]
 }
 
-fn of_rows(agent: &Agent) -> Vec<Gauge> {
+fn usage_gauges(agent: &Agent) -> Vec<Gauge> {
     let usage = agent.cluster().usage();
     let mut gauges = vec![
         Gauge::new("members.servers", agent.cluster().status().servers.len()),
@@ -102,7 +103,7 @@ fn of_rows(agent: &Agent) -> Vec<Gauge> {
 }
 
 /// Collects the remaining validity of certificates, in seconds.
-fn of_certificates(agent: &Agent) -> Vec<Gauge> {
+fn certificate_gauges(agent: &Agent) -> Vec<Gauge> {
     let left = |end: Timestamp| end.0.saturating_sub(now().0).max(0) / 1_000_000_000;
     let mut gauges = Vec::new();
     if let Ok(Some(roots)) = agent.cluster().query_stale(&Caller::Agent, &query::CaRootsGet)
@@ -112,7 +113,7 @@ fn of_certificates(agent: &Agent) -> Vec<Gauge> {
         let names = ["mesh.active-root-ca.expiry", "mesh.active-signing-ca.expiry"];
         gauges.extend(names.map(|name| Gauge::new(name, left(root.not_after))));
     }
-    let end = agent.first_end_of_certificates();
+    let end = agent.earliest_certificate_expiry();
     gauges.extend(end.map(|end| Gauge::new("agent.tls.cert.expiry", left(end))));
     gauges
 }

@@ -15,13 +15,13 @@ pub(super) enum Dialect {
 
 /// A statsd metric type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Type {
+pub(super) enum MetricType {
     Gauge,
     Counter,
     Milliseconds,
 }
 
-impl From<Kind> for Type {
+impl From<Kind> for MetricType {
     fn from(kind: Kind) -> Self {
         match kind {
             Kind::Counter => Self::Counter,
@@ -37,23 +37,23 @@ impl Dialect {
         name: &str,
         labels: impl Iterator<Item = (&'l str, &'l str)>,
         value: f64,
-        kind: Type,
+        kind: MetricType,
     ) -> String {
         let unit = match kind {
-            Type::Gauge => "g",
-            Type::Counter => "c",
-            Type::Milliseconds => "ms",
+            MetricType::Gauge => "g",
+            MetricType::Counter => "c",
+            MetricType::Milliseconds => "ms",
         };
-        let (mut name, mut tags) = (clean(name), Vec::new());
+        let (mut name, mut tags) = (sanitize(name), Vec::new());
         match self {
             // Some consumers reject names with an empty component.
             Self::Statsd => labels.filter(|(_, value)| !value.is_empty()).for_each(|(_, value)| {
                 name.push('.');
-                name.push_str(&clean(value));
+                name.push_str(&sanitize(value));
             }),
-            Self::DogStatsd(own) => {
-                tags.extend(own.iter().cloned());
-                tags.extend(labels.map(|(label, value)| format!("{label}:{}", clean(value))));
+            Self::DogStatsd(global_tags) => {
+                tags.extend(global_tags.iter().cloned());
+                tags.extend(labels.map(|(label, value)| format!("{label}:{}", sanitize(value))));
             }
         }
         let mut line = format!("{name}:{value:.6}|{unit}");
@@ -67,10 +67,9 @@ impl Dialect {
 }
 
 /// Replaces the protocol's separator characters with `_`.
-fn clean(text: &str) -> String {
-    let separates =
-        |sign: char| sign.is_whitespace() || matches!(sign, ':' | '|' | '#' | ',' | '@');
-    text.chars().map(|sign| if separates(sign) { '_' } else { sign }).collect()
+fn sanitize(text: &str) -> String {
+    let is_separator = |ch: char| ch.is_whitespace() || matches!(ch, ':' | '|' | '#' | ',' | '@');
+    text.chars().map(|ch| if is_separator(ch) { '_' } else { ch }).collect()
 }
 
 #[cfg(test)]
@@ -80,13 +79,14 @@ mod tests {
     #[test]
     fn labels_are_parts_of_the_name_or_tags() {
         let labels = || [("method", "GET"), ("path", "v1 kv:")].into_iter();
-        let statsd = Dialect::Statsd.line("consul.api.http", labels(), 1.5, Type::Milliseconds);
+        let statsd =
+            Dialect::Statsd.line("consul.api.http", labels(), 1.5, MetricType::Milliseconds);
         assert_eq!(statsd, "consul.api.http.GET.v1_kv_:1.500000|ms\n");
         let dog = Dialect::DogStatsd(vec!["env:prod".to_owned()]);
-        let line = dog.line("consul.api.http", labels(), 1.0, Type::Counter);
+        let line = dog.line("consul.api.http", labels(), 1.0, MetricType::Counter);
         assert_eq!(line, "consul.api.http:1.000000|c|#env:prod,method:GET,path:v1_kv_\n");
         let version = [("version", "1.22.0"), ("pre_release", "")].into_iter();
-        let plain = Dialect::Statsd.line("consul.version", version, 1.0, Type::Gauge);
+        let plain = Dialect::Statsd.line("consul.version", version, 1.0, MetricType::Gauge);
         assert_eq!(plain, "consul.version.1.22.0:1.000000|g\n");
     }
 }

@@ -17,10 +17,10 @@ pub(super) async fn peerings(cluster: &ClusterClient) -> Vec<Gauge> {
     // Query as the agent: access to metrics, including peer names, is governed by a separate
     // permission.
     let options = server::ReadOptions::STALE;
-    let Ok(answer) = cluster.query(&Caller::Agent, &query, options).await else {
+    let Ok(response) = cluster.query(&Caller::Agent, &query, options).await else {
         return Vec::new();
     };
-    answer.result.value().iter().flat_map(|row| gauges(row, answer.now)).collect()
+    response.result.value().iter().flat_map(|row| gauges(row, response.now)).collect()
 }
 
 fn gauges(row: &StoredPeering, now: Timestamp) -> Vec<Gauge> {
@@ -34,8 +34,8 @@ fn gauges(row: &StoredPeering, now: Timestamp) -> Vec<Gauge> {
     }
     let count = |number: usize| u64::try_from(number).unwrap_or(u64::MAX);
     let live = row.live.as_ref();
-    let proof = live.and_then(|live| live.freshness).and_then(|known| match known {
-        Freshness::Verified { .. } => u64::try_from(known.age_millis(now) / 1_000).ok(),
+    let proof = live.and_then(|live| live.freshness).and_then(|freshness| match freshness {
+        Freshness::Verified { .. } => u64::try_from(freshness.age_millis(now) / 1_000).ok(),
         Freshness::Heard { .. } => None,
     });
     let status = &peering.stream_status;
@@ -60,7 +60,7 @@ mod tests {
 
     use super::*;
 
-    fn shown(row: &StoredPeering) -> Vec<(String, u64)> {
+    fn gauge_values(row: &StoredPeering) -> Vec<(String, u64)> {
         let gauges = gauges(row, Timestamp::from_millis(10_000));
         let short = |name: &str| name.trim_start_matches("peering.").to_owned();
         gauges.iter().map(|gauge| (short(&gauge.name), gauge.value)).collect()
@@ -70,20 +70,21 @@ mod tests {
     fn a_peering_without_a_stream_is_not_healthy_and_has_no_proof() {
         let mut row: StoredPeering =
             serde_json::from_value(json!({"peering": {"ID": "1", "Name": "east"}})).unwrap();
-        let of = |name: &str, value| (name.to_owned(), value);
-        let stored = [of("healthy", 0), of("exported_services", 0), of("imported_services", 0)];
-        assert_eq!(shown(&row), stored);
+        let entry = |name: &str, value| (name.to_owned(), value);
+        let stored =
+            [entry("healthy", 0), entry("exported_services", 0), entry("imported_services", 0)];
+        assert_eq!(gauge_values(&row), stored);
         row.peering.state = PeeringState::Active;
         row.peering.stream_status.imported_services = vec!["web".into()];
         let proof = Freshness::Verified { at: Timestamp::from_millis(4_000), index: 3 };
         row.live = Some(Live { freshness: Some(proof), reconnects: 2, ..Live::default() });
         let expected = [
-            of("healthy", 1),
-            of("exported_services", 0),
-            of("imported_services", 1),
-            of("reconnects", 2),
-            of("seconds_since_proof", 6),
+            entry("healthy", 1),
+            entry("exported_services", 0),
+            entry("imported_services", 1),
+            entry("reconnects", 2),
+            entry("seconds_since_proof", 6),
         ];
-        assert_eq!(shown(&row), expected);
+        assert_eq!(gauge_values(&row), expected);
     }
 }

@@ -3,7 +3,7 @@
 
 use std::{io, time::Duration};
 
-use metrics::Measured;
+use metrics::Measurement;
 use tokio::{
     io::AsyncWriteExt,
     net::{TcpStream, UdpSocket, UnixDatagram, lookup_host},
@@ -13,20 +13,20 @@ use tokio::{
 
 use super::{
     MetricNames, datagrams,
-    line::{Dialect, Type},
+    line::{Dialect, MetricType},
 };
 use crate::Agent;
 
 /// Maximum number of measurements queued per sink.
-const QUEUE: usize = 4_096;
+const QUEUE_CAPACITY: usize = 4_096;
 /// Maximum packet size in bytes, chosen to fit common MTUs.
-const PACKET: usize = 1_400;
+const MAX_PACKET_BYTES: usize = 1_400;
 /// Maximum time that a line is buffered.
-const FLUSH: Duration = Duration::from_millis(100);
+const FLUSH_INTERVAL: Duration = Duration::from_millis(100);
 /// Interval between gauge reports.
-const GAUGES: Duration = Duration::from_secs(10);
+const GAUGE_INTERVAL: Duration = Duration::from_secs(10);
 /// Timeout for connecting and sending, and the delay after a failure.
-const PATIENCE: Duration = Duration::from_secs(5);
+const SEND_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Transport {
@@ -51,7 +51,7 @@ struct Sink {
     /// Position of the resolved UDP address that is tried first.
     next_address: usize,
     /// Earliest time of the next attempt after a failure.
-    again: Option<Instant>,
+    retry_at: Option<Instant>,
     /// `true` once the sink has been logged as unreachable.
     is_down: bool,
     packet: String,
@@ -60,7 +60,7 @@ struct Sink {
 impl Agent {
     /// Sends metrics to the configured sinks in the background until the agent stops.
     pub(crate) fn send_metrics(&self) {
-        let config = self.first_config().telemetry.clone();
+        let config = self.startup_config().telemetry.clone();
         let tagged = Dialect::DogStatsd(config.dogstatsd_tags);
         let sinks = [
             ("telemetry.statsd_address", config.statsd, Transport::Udp, Dialect::Statsd),
@@ -70,7 +70,7 @@ impl Agent {
         let mut queues = Vec::new();
         for (setting, address, transport, dialect) in sinks {
             let Some(address) = address else { continue };
-            let (queue, measured) = mpsc::channel(QUEUE);
+            let (queue, measured) = mpsc::channel(QUEUE_CAPACITY);
             queues.push(queue);
             let sink = Sink {
                 setting,
@@ -79,7 +79,7 @@ impl Agent {
                 dialect,
                 connection: None,
                 next_address: 0,
-                again: None,
+                retry_at: None,
                 is_down: false,
                 packet: String::new(),
             };
@@ -90,14 +90,14 @@ impl Agent {
             });
         }
         if !queues.is_empty() {
-            self.metrics().send_to(queues);
+            self.metrics().set_sinks(queues);
         }
     }
 }
 
 impl Sink {
-    async fn run(mut self, agent: &Agent, mut measured: mpsc::Receiver<Measured>) {
-        let mut gauges = interval(GAUGES);
+    async fn run(mut self, agent: &Agent, mut measured: mpsc::Receiver<Measurement>) {
+        let mut gauges = interval(GAUGE_INTERVAL);
         gauges.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut names = self.names(agent.metric_names());
         let mut flush = None;
@@ -106,10 +106,10 @@ impl Sink {
                 Some(number) = measured.recv() => self.add_measured(&names, &number).await,
                 _ = gauges.tick() => {
                     names = self.names(agent.metric_names());
-                    for gauge in names.named(agent.unnamed_gauges().await) {
+                    for gauge in names.qualify(agent.raw_gauges().await) {
                         let labels = gauge.labels.iter().map(|(name, value)| (*name, &**value));
                         let value = gauge.value as f64;
-                        let line = self.dialect.line(&gauge.name, labels, value, Type::Gauge);
+                        let line = self.dialect.line(&gauge.name, labels, value, MetricType::Gauge);
                         self.add(&line).await;
                     }
                 }
@@ -119,7 +119,7 @@ impl Sink {
             }
             flush = match (self.packet.is_empty(), flush) {
                 (true, _) => None,
-                (false, None) => Some(Instant::now() + FLUSH),
+                (false, None) => Some(Instant::now() + FLUSH_INTERVAL),
                 (false, set) => set,
             };
         }
@@ -134,10 +134,10 @@ impl Sink {
         }
     }
 
-    async fn add_measured(&mut self, names: &MetricNames, number: &Measured) {
-        let Measured { series, kind, value } = number;
-        if let Some(name) = names.of(series.name) {
-            let labels = series.shown_labels();
+    async fn add_measured(&mut self, names: &MetricNames, number: &Measurement) {
+        let Measurement { series, kind, value } = number;
+        if let Some(name) = names.full_name(series.name) {
+            let labels = series.display_labels();
             let labels = labels.iter().map(|(name, value)| (*name, &**value));
             let line = self.dialect.line(&name, labels, *value, (*kind).into());
             self.add(&line).await;
@@ -145,7 +145,7 @@ impl Sink {
     }
 
     async fn add(&mut self, line: &str) {
-        if self.packet.len() + line.len() > PACKET {
+        if self.packet.len() + line.len() > MAX_PACKET_BYTES {
             self.send().await;
         }
         self.packet.push_str(line);
@@ -153,16 +153,16 @@ impl Sink {
 
     async fn send(&mut self) {
         let packet = std::mem::take(&mut self.packet);
-        if packet.is_empty() || self.again.is_some_and(|again| Instant::now() < again) {
+        if packet.is_empty() || self.retry_at.is_some_and(|retry_at| Instant::now() < retry_at) {
             return;
         }
         // An undelivered datagram is only reported by the next send, so the first send proves
         // nothing.
-        let is_proof = self.connection.is_some();
-        let sent = timeout(PATIENCE, self.try_send(packet.as_bytes())).await;
+        let was_connected = self.connection.is_some();
+        let sent = timeout(SEND_TIMEOUT, self.try_send(packet.as_bytes())).await;
         let (setting, address) = (self.setting, &self.address);
         match sent.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
-            Ok(()) if self.is_down && is_proof => {
+            Ok(()) if self.is_down && was_connected => {
                 tracing::info!(setting, "metrics sink has recovered");
                 self.is_down = false;
             }
@@ -173,7 +173,7 @@ impl Sink {
                 }
                 self.is_down = true;
                 self.connection = None;
-                self.again = Some(Instant::now() + PATIENCE);
+                self.retry_at = Some(Instant::now() + SEND_TIMEOUT);
             }
         }
     }
@@ -211,9 +211,9 @@ mod tests {
 
     #[tokio::test]
     async fn sink_recovers_when_listener_returns() {
-        let there = UdpSocket::bind("127.0.0.1:0").await.unwrap();
-        let address = there.local_addr().unwrap().to_string();
-        drop(there);
+        let listener = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        drop(listener);
         let mut sink = Sink {
             setting: "telemetry.statsd_address",
             address: address.clone(),
@@ -221,22 +221,22 @@ mod tests {
             dialect: Dialect::Statsd,
             connection: None,
             next_address: 0,
-            again: None,
+            retry_at: None,
             is_down: false,
             packet: String::new(),
         };
         let mut down = Vec::new();
-        let mut there = None;
+        let mut listener = None;
         for number in 0..6 {
             if number == 4 {
-                there = Some(UdpSocket::bind(&address).await.unwrap());
+                listener = Some(UdpSocket::bind(&address).await.unwrap());
             }
-            sink.again = None;
+            sink.retry_at = None;
             sink.add("a:1|c\n").await;
             sink.send().await;
             down.push(sink.is_down);
         }
         assert_eq!(down, [false, true, true, true, true, false]);
-        drop(there);
+        drop(listener);
     }
 }

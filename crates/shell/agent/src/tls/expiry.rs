@@ -11,14 +11,14 @@ use syntax::gotime;
 use crate::system::wall_clock::now;
 
 /// Interval between warnings, as in Consul.
-pub(crate) const EVERY: Duration = Duration::from_secs(3_600);
+pub(crate) const WARNING_INTERVAL: Duration = Duration::from_secs(3_600);
 /// Remaining validity below which a warning is logged (28 days, in nanoseconds). Capped at 40% of
 /// the certificate's lifetime.
-const SOON: i64 = 28 * 86_400 * 1_000_000_000;
+const WARNING_THRESHOLD_NANOS: i64 = 28 * 86_400 * 1_000_000_000;
 
 /// A certificate file, and the period in which it is valid.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Dated {
+pub(crate) struct CertificateValidity {
     file: TlsFile,
     not_before: Timestamp,
     not_after: Timestamp,
@@ -26,19 +26,19 @@ pub(crate) struct Dated {
 
 /// The currently loaded certificates.
 #[derive(Debug, Default)]
-pub(crate) struct Certificates(Mutex<Vec<Dated>>);
+pub(crate) struct Certificates(Mutex<Vec<CertificateValidity>>);
 
-impl Dated {
+impl CertificateValidity {
     pub(crate) fn new(file: &TlsFile, chain: &OperatorChain) -> Self {
         Self { file: file.clone(), not_before: chain.not_before, not_after: chain.not_after }
     }
 
     /// Returns a warning if the certificate is invalid or about to expire. It is served regardless,
     /// because clients validate it with their own clocks.
-    fn trouble(&self, now: Timestamp) -> Option<String> {
+    fn warning(&self, now: Timestamp) -> Option<String> {
         let (since, until) = (self.not_before.0, self.not_after.0);
         let left = until.saturating_sub(now.0);
-        let trouble = if left < 0 {
+        let warning = if left < 0 {
             let date = gotime::format_rfc3339(until);
             format!(
                 "the certificate expired on {date}: clients will refuse it; renew it, then reload"
@@ -46,23 +46,23 @@ impl Dated {
         } else if now.0 < since {
             let date = gotime::format_rfc3339(since);
             format!("the certificate is not valid before {date}: clients will refuse it")
-        } else if left < SOON.min(until.saturating_sub(since) / 10 * 4) {
+        } else if left < WARNING_THRESHOLD_NANOS.min(until.saturating_sub(since) / 10 * 4) {
             let date = gotime::format_rfc3339(until);
             format!("the certificate will expire on {date}: renew it, then reload")
         } else {
             return None;
         };
-        Some(format!("{}: {}: {trouble}", self.file.key, self.file.path.display()))
+        Some(format!("{}: {}: {warning}", self.file.key, self.file.path.display()))
     }
 }
 
 impl Certificates {
-    pub(crate) fn replace(&self, certificates: Vec<Dated>) {
+    pub(crate) fn replace(&self, certificates: Vec<CertificateValidity>) {
         *self.0.lock() = certificates;
     }
 
     /// Returns the earliest expiry time.
-    pub(crate) fn first_end(&self) -> Option<Timestamp> {
+    pub(crate) fn earliest_expiry(&self) -> Option<Timestamp> {
         let certificates = self.0.lock();
         certificates.iter().map(|certificate| certificate.not_after).min()
     }
@@ -71,8 +71,8 @@ impl Certificates {
     pub(crate) fn warn(&self) {
         let now = now();
         for certificate in self.0.lock().iter() {
-            if let Some(trouble) = certificate.trouble(now) {
-                tracing::warn!("{trouble}");
+            if let Some(warning) = certificate.warning(now) {
+                tracing::warn!("{warning}");
             }
         }
     }
@@ -84,28 +84,28 @@ mod tests {
 
     const DAY: i64 = 86_400 * 1_000_000_000;
 
-    /// Returns the warning for a certificate valid for `good_for` days, at an age of `after` days.
-    fn trouble(good_for: i64, after: i64) -> Option<String> {
+    /// Returns the warning for a certificate valid for `lifetime_days` days, at an age of `age_days` days.
+    fn warning(lifetime_days: i64, age_days: i64) -> Option<String> {
         let file = TlsFile { key: "tls.https.cert_file", path: "/c.pem".into() };
-        let (not_before, not_after) = (Timestamp(0), Timestamp(good_for * DAY));
-        Dated { file, not_before, not_after }.trouble(Timestamp(after * DAY))
+        let (not_before, not_after) = (Timestamp(0), Timestamp(lifetime_days * DAY));
+        CertificateValidity { file, not_before, not_after }.warning(Timestamp(age_days * DAY))
     }
 
     #[test]
     fn warns_four_weeks_before_expiry() {
-        assert_eq!(trouble(365, 365 - 28), None);
+        assert_eq!(warning(365, 365 - 28), None);
         assert_eq!(
-            trouble(365, 365 - 27).unwrap(),
+            warning(365, 365 - 27).unwrap(),
             "tls.https.cert_file: /c.pem: the certificate will expire on 1971-01-01T00:00:00Z: renew it, then reload"
         );
         let words = "expired on 1971-01-01T00:00:00Z: clients will refuse it";
-        assert!(trouble(365, 366).unwrap().contains(words));
-        assert!(trouble(365, -1).unwrap().contains("not valid before 1970-01-01T00:00:00Z"));
+        assert!(warning(365, 366).unwrap().contains(words));
+        assert!(warning(365, -1).unwrap().contains("not valid before 1970-01-01T00:00:00Z"));
     }
 
     #[test]
     fn warns_at_40_percent_of_short_lifetime() {
-        assert_eq!(trouble(10, 6), None);
-        assert!(trouble(10, 7).is_some());
+        assert_eq!(warning(10, 6), None);
+        assert!(warning(10, 7).is_some());
     }
 }

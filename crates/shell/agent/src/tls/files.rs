@@ -8,11 +8,11 @@ use std::{
 
 use config::{TlsAuthority, TlsConfig, TlsFile, TlsIdentity, TlsSection, TlsVersion};
 use pki::{
-    ClientAuthority, ListenerConfigs, ListenerRules, OperatorChain, OperatorError,
+    ClientAuthority, ListenerConfigs, ListenerSettings, OperatorChain, OperatorError,
     OperatorIdentity, PeeringCertificate, TlsError,
 };
 
-use crate::tls::expiry::Dated;
+use crate::tls::expiry::CertificateValidity;
 
 /// Maximum directory depth under `ca_path`.
 const MAX_DEPTH: usize = 16;
@@ -44,10 +44,10 @@ enum Cause {
 /// The contents of the files.
 #[derive(Debug)]
 pub(crate) struct TlsFiles {
-    https: ListenerRules,
-    grpc: ListenerRules,
+    https: ListenerSettings,
+    grpc: ListenerSettings,
     /// Every certificate file, once each.
-    pub(crate) certificates: Vec<Dated>,
+    pub(crate) certificates: Vec<CertificateValidity>,
     /// One-line warnings about likely mistakes.
     pub(crate) warnings: Vec<String>,
 }
@@ -55,7 +55,7 @@ pub(crate) struct TlsFiles {
 /// Certificates and warnings collected during loading.
 #[derive(Debug, Default)]
 struct Findings {
-    certificates: Vec<Dated>,
+    certificates: Vec<CertificateValidity>,
     warnings: Vec<String>,
 }
 
@@ -84,12 +84,12 @@ impl TlsFiles {
     }
 }
 
-fn rules(section: &TlsSection, findings: &mut Findings) -> Result<ListenerRules, TlsFileError> {
+fn rules(section: &TlsSection, findings: &mut Findings) -> Result<ListenerSettings, TlsFileError> {
     let identity =
         section.identity.as_ref().map(|files| read_identity(files, findings)).transpose()?;
     let authority =
         section.authority.as_ref().map(|from| read_authority(from, findings)).transpose()?;
-    Ok(ListenerRules {
+    Ok(ListenerSettings {
         identity,
         clients: authority.filter(|_| section.verify_incoming),
         only_tls13: section.min_version == TlsVersion::V1_3,
@@ -105,12 +105,12 @@ fn read_identity(
     let chain = OperatorChain::from_pem(&read(certificate)?)
         .map_err(|cause| failed(certificate, cause.into()))?;
     if chain.damaged > 0 {
-        let trouble = format!("{} of its blocks are damaged and left out", chain.damaged);
-        findings.warn(certificate, &trouble);
+        let problem = format!("{} of its blocks are damaged and left out", chain.damaged);
+        findings.warn(certificate, &problem);
     }
-    let dated = Dated::new(certificate, &chain);
-    if !findings.certificates.contains(&dated) {
-        findings.certificates.push(dated);
+    let validity = CertificateValidity::new(certificate, &chain);
+    if !findings.certificates.contains(&validity) {
+        findings.certificates.push(validity);
     }
     chain.with_key(&read(key)?).map_err(|cause| match cause {
         OperatorError::Mismatch => failed(key, Cause::Mismatch(certificate.path.clone())),
@@ -137,12 +137,12 @@ fn read_authority(
     let mut authority = ClientAuthority::new();
     for path in paths {
         let file = TlsFile { key: named.key, path };
-        let left_out =
+        let skipped =
             authority.add_pem(&read(&file)?).map_err(|cause| failed(&file, cause.into()))?;
-        if left_out > 0 {
+        if skipped > 0 {
             findings.warn(
                 &file,
-                &format!("{left_out} of its blocks are damaged or cannot serve as an authority"),
+                &format!("{skipped} of its blocks are damaged or cannot serve as an authority"),
             );
         }
     }
@@ -190,8 +190,8 @@ fn failed(file: &TlsFile, cause: Cause) -> TlsFileError {
 
 impl Findings {
     /// Warns about a file, once even if several sections name it.
-    fn warn(&mut self, file: &TlsFile, trouble: &str) {
-        let warning = format!("{}: {}: {trouble}", file.key, file.path.display());
+    fn warn(&mut self, file: &TlsFile, problem: &str) {
+        let warning = format!("{}: {}: {problem}", file.key, file.path.display());
         if !self.warnings.contains(&warning) {
             self.warnings.push(warning);
         }
@@ -211,17 +211,17 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let (missing, junk) = (folder.path().join("missing.pem"), folder.path().join("junk.pem"));
         fs::write(&junk, "junk").unwrap();
-        let refusal = |path: &Path| {
+        let error = |path: &Path| {
             let from = TlsAuthority::File(file("tls.https.ca_file", path));
             read_authority(&from, &mut Findings::default()).unwrap_err().to_string()
         };
         let named = |path: &Path| format!("tls.https.ca_file: {}: ", path.display());
         assert_eq!(
-            refusal(&missing),
+            error(&missing),
             named(&missing) + "cannot be read: No such file or directory (os error 2)"
         );
         assert_eq!(
-            refusal(&junk),
+            error(&junk),
             named(&junk) + "there is no certificate in it: it must be PEM with a CERTIFICATE block"
         );
     }
@@ -231,8 +231,8 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let named = file("tls.https.ca_path", folder.path());
         let authority = TlsAuthority::Directory(named.clone());
-        let refusal = read_authority(&authority, &mut Findings::default()).unwrap_err().to_string();
-        assert!(refusal.ends_with("there is no file in this directory"), "{refusal}");
+        let error = read_authority(&authority, &mut Findings::default()).unwrap_err().to_string();
+        assert!(error.ends_with("there is no file in this directory"), "{error}");
         let root = |at| {
             let root = pki::new_root(
                 "11111111-1111-1111-1111-111111111111",

@@ -7,32 +7,32 @@ use model::{CheckStatus, Secret, Str};
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::checks::{HttpProbe, Program, Tail};
+use crate::checks::{HttpProbe, Program, TailBuffer};
 
 /// Maximum handler output retained, in bytes.
 const MAX_OUTPUT: usize = 4 * 1024;
 
 /// Invokes the handler and waits for it. Failures are logged and do not stop the watch.
-pub(super) async fn tell(watch: &Watch, index: u64, news: &Value) {
-    let mut text = news.to_string();
+pub(super) async fn invoke(watch: &Watch, index: u64, update: &Value) {
+    let mut text = update.to_string();
     text.push('\n');
     match &watch.handler {
         WatchHandler::Shell(line) => {
             let shell = std::env::var("SHELL").ok().filter(|shell| !shell.is_empty());
             let shell = shell.unwrap_or_else(|| "/bin/sh".to_owned());
             let args = [shell.as_str(), "-c", line.expose()].map(Str::from);
-            tell_program(watch, &args, index, text).await;
+            invoke_program(watch, &args, index, text).await;
         }
         WatchHandler::Program(args) => {
             let args: Vec<Str> = args.expose().iter().map(|arg| arg.as_str().into()).collect();
-            tell_program(watch, &args, index, text).await;
+            invoke_program(watch, &args, index, text).await;
         }
-        WatchHandler::Http(address) => call(watch, address, index, text).await,
+        WatchHandler::Http(address) => invoke_http(watch, address, index, text).await,
     }
 }
 
 /// Runs a script handler. Only the program is logged, because its arguments may contain secrets.
-async fn tell_program(watch: &Watch, args: &[Str], index: u64, text: String) {
+async fn invoke_program(watch: &Watch, args: &[Str], index: u64, text: String) {
     let (kind, handler) = (&*watch.kind, args.first().map_or("", |program| &**program));
     match run(args, index, text).await {
         Ok((failure, output)) => {
@@ -60,7 +60,7 @@ async fn run(args: &[Str], index: u64, text: String) -> Result<(Option<String>, 
             let _ = stdin.write_all(text.as_bytes()).await;
         }
     };
-    let mut tail = Tail::new(MAX_OUTPUT);
+    let mut tail = TailBuffer::new(MAX_OUTPUT);
     let read = async {
         let mut buffer = [0; 4096];
         while let Ok(count @ 1..) = output.read(&mut buffer).await {
@@ -69,7 +69,7 @@ async fn run(args: &[Str], index: u64, text: String) -> Result<(Option<String>, 
     };
     tokio::join!(write, read);
     let status = child.wait().await.map_err(|error| error.to_string())?;
-    group.has_ended();
+    group.disarm();
     let failure = (!status.success()).then(|| match status.code() {
         Some(code) => format!("exit status {code}"),
         None => status.to_string(),
@@ -77,7 +77,7 @@ async fn run(args: &[Str], index: u64, text: String) -> Result<(Option<String>, 
     Ok((failure, tail.report()))
 }
 
-async fn call(watch: &Watch, address: &HttpHandler, index: u64, text: String) {
+async fn invoke_http(watch: &Watch, address: &HttpHandler, index: u64, text: String) {
     let mut header = address.header.expose().clone();
     for (name, value) in [
         ("Content-Type", "application/json".to_owned()),
@@ -89,7 +89,8 @@ async fn call(watch: &Watch, address: &HttpHandler, index: u64, text: String) {
         }
     }
     let address = HttpHandler { header: Secret::new(header), ..address.clone() };
-    let outcome = HttpProbe::telling(&address, text, MAX_OUTPUT).run(address.timeout).await;
+    let outcome =
+        HttpProbe::for_watch_handler(&address, text, MAX_OUTPUT).run(address.timeout).await;
     let (kind, output) = (&*watch.kind, &*outcome.output);
     if outcome.status == CheckStatus::Passing {
         tracing::trace!(watch = kind, output, "http watch handler output");

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use product_tests::poll::PATIENCE;
+use product_tests::poll::WAIT_TIMEOUT;
 use serde_json::json;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -17,43 +17,43 @@ use tokio::{
 
 use super::*;
 
-type Answers = VecDeque<Result<(u64, Value), String>>;
+type Responses = VecDeque<Result<(u64, Value), String>>;
 
 /// Returns scripted results in order, then cancels the watch.
 #[derive(Clone)]
-struct Prepared {
-    answers: Arc<Mutex<Answers>>,
-    asked: Arc<Mutex<Vec<Option<u64>>>>,
+struct ScriptedSource {
+    responses: Arc<Mutex<Responses>>,
+    requested: Arc<Mutex<Vec<Option<u64>>>>,
     replaced: CancellationToken,
 }
 
-impl Prepared {
-    fn new(answers: impl IntoIterator<Item = Result<(u64, Value), String>>) -> Self {
-        let answers = Arc::new(Mutex::new(answers.into_iter().collect()));
-        Self { answers, asked: Arc::default(), replaced: CancellationToken::new() }
+impl ScriptedSource {
+    fn new(responses: impl IntoIterator<Item = Result<(u64, Value), String>>) -> Self {
+        let responses = Arc::new(Mutex::new(responses.into_iter().collect()));
+        Self { responses, requested: Arc::default(), replaced: CancellationToken::new() }
     }
 
     /// Runs a watch to completion and returns the indexes it requested.
     async fn follow(self, watch: &str) -> Vec<Option<u64>> {
-        let following = follow(typed(watch), self.clone(), self.replaced.clone());
-        timeout(PATIENCE, following).await.expect("the watch does not end");
-        self.asked.lock().unwrap().clone()
+        let following = run_watch(parse_watch(watch), self.clone(), self.replaced.clone());
+        timeout(WAIT_TIMEOUT, following).await.expect("the watch does not end");
+        self.requested.lock().unwrap().clone()
     }
 }
 
-impl Ask for Prepared {
-    async fn ask(&self, _: &Watch, after: Option<u64>) -> Result<(u64, Value), String> {
-        let next = self.answers.lock().unwrap().pop_front();
-        let Some(answer) = next else {
+impl WatchSource for ScriptedSource {
+    async fn fetch(&self, _: &Watch, after: Option<u64>) -> Result<(u64, Value), String> {
+        let next = self.responses.lock().unwrap().pop_front();
+        let Some(response) = next else {
             self.replaced.cancel();
             return pending().await;
         };
-        self.asked.lock().unwrap().push(after);
-        answer
+        self.requested.lock().unwrap().push(after);
+        response
     }
 }
 
-fn typed(watch: &str) -> Watch {
+fn parse_watch(watch: &str) -> Watch {
     let hcl = format!("watches = [{{ {watch} }}]");
     let args = config::parse_args(&["-dev", "-node", "n", "-hcl", &hcl]).unwrap();
     crate::load(&args).unwrap().0.watches.remove(0)
@@ -64,10 +64,10 @@ async fn invokes_program_once_per_change() {
     let folder = tempfile::tempdir().unwrap();
     let record = folder.path().join("record");
     let line = format!("echo \"$CONSUL_INDEX $(cat)\" >> {}; exit 3", record.display());
-    let answers = [(5, json!([1])), (6, json!([1])), (7, json!([2]))];
+    let responses = [(5, json!([1])), (6, json!([1])), (7, json!([2]))];
     let watch = format!("type = \"nodes\" args = [\"/bin/sh\", \"-c\", {line:?}]");
-    let asked = Prepared::new(answers.map(Ok)).follow(&watch).await;
-    assert_eq!(asked, [None, Some(5), Some(6)]);
+    let requested = ScriptedSource::new(responses.map(Ok)).follow(&watch).await;
+    assert_eq!(requested, [None, Some(5), Some(6)]);
     // A failing handler is still invoked for later changes.
     assert_eq!(std::fs::read_to_string(&record).unwrap(), "5 [1]\n7 [2]\n");
 }
@@ -77,16 +77,17 @@ async fn noisy_program_ignoring_stdin_does_not_block() {
     let large = json!("x".repeat(1_000_000));
     let line = "head -c 1000000 /dev/zero";
     let watch = format!("type = \"nodes\" handler = {line:?}");
-    assert_eq!(Prepared::new([Ok((1, large))]).follow(&watch).await, [None]);
+    assert_eq!(ScriptedSource::new([Ok((1, large))]).follow(&watch).await, [None]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn backoff_grows_on_repeated_errors() {
-    let began = Instant::now();
-    let answers = [(); 2].map(|()| Err("No cluster leader".to_owned()));
-    let asked = Prepared::new(answers).follow("type = \"nodes\" args = [\"true\"]").await;
-    assert_eq!(asked, [None, None]);
-    assert_eq!(Instant::now() - began, Duration::from_secs(5 + 20));
+    let started_at = Instant::now();
+    let responses = [(); 2].map(|()| Err("No cluster leader".to_owned()));
+    let requested =
+        ScriptedSource::new(responses).follow("type = \"nodes\" args = [\"true\"]").await;
+    assert_eq!(requested, [None, None]);
+    assert_eq!(Instant::now() - started_at, Duration::from_secs(5 + 20));
 }
 
 #[tokio::test]
@@ -109,7 +110,7 @@ async fn http_handler_receives_result_and_index() {
         "type = \"nodes\" handler_type = \"http\"
          http_handler_config {{ path = \"{url}\" header {{ x-who = [\"me\"] }} }}"
     );
-    let following = Prepared::new([Ok((7, json!([1])))]).follow(&watch);
+    let following = ScriptedSource::new([Ok((7, json!([1])))]).follow(&watch);
     let (request, _) = tokio::join!(server, following);
     assert!(request.starts_with("post /changed http/1.1\r\n"), "{request}");
     for header in ["x-consul-index: 7", "x-who: me", "content-type: application/json"] {

@@ -1,12 +1,12 @@
 //! Whole agents in one process.
 
-mod farewells;
+mod acl;
 mod metrics;
 mod partitions;
 mod peering;
 mod reload;
-mod rights;
-mod shared_answers;
+mod shared_results;
 mod silent_clients;
 mod tenancy;
 mod tokens;
+mod tombstones;

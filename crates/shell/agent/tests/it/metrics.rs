@@ -7,11 +7,11 @@ use std::{
 };
 
 use agent::Agent;
-use product_tests::{poll::PATIENCE, ports};
+use product_tests::{poll::WAIT_TIMEOUT, ports};
 
 /// Starts an agent that sends its metrics to these addresses.
 async fn start(telemetry: &str) -> Agent {
-    let (grpc, grpc_tls) = (ports::one(), ports::one());
+    let (grpc, grpc_tls) = (ports::free_port(), ports::free_port());
     let hcl = format!(
         "node_name = \"n\" bind_addr = \"127.0.0.1\" telemetry {{ disable_hostname = true {telemetry} }}
         ports {{ http = -1 https = -1 dns = -1 grpc = {grpc} grpc_tls = {grpc_tls} }}"
@@ -22,14 +22,17 @@ async fn start(telemetry: &str) -> Agent {
 }
 
 /// Reads until each of `starts` has appeared at the start of a line.
-fn hears(mut read: impl FnMut(&mut [u8]) -> std::io::Result<usize>, starts: &[&str]) -> String {
-    let (mut heard, mut buffer) = (String::new(), [0; 2_048]);
-    while !starts.iter().all(|start| heard.lines().any(|line| line.starts_with(start))) {
-        let count = read(&mut buffer).unwrap_or_else(|error| panic!("{error} after\n{heard}"));
-        assert!(count > 0, "it ended after\n{heard}");
-        heard.push_str(std::str::from_utf8(&buffer[..count]).unwrap());
+fn read_until(
+    mut read: impl FnMut(&mut [u8]) -> std::io::Result<usize>,
+    starts: &[&str],
+) -> String {
+    let (mut received, mut buffer) = (String::new(), [0; 2_048]);
+    while !starts.iter().all(|start| received.lines().any(|line| line.starts_with(start))) {
+        let count = read(&mut buffer).unwrap_or_else(|error| panic!("{error} after\n{received}"));
+        assert!(count > 0, "it ended after\n{received}");
+        received.push_str(std::str::from_utf8(&buffer[..count]).unwrap());
     }
-    heard
+    received
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -38,7 +41,7 @@ async fn counters_and_gauges_reach_every_sink() {
     let dogstatsd = UdpSocket::bind("127.0.0.1:0").unwrap();
     let statsite = TcpListener::bind("127.0.0.1:0").unwrap();
     for socket in [&statsd, &dogstatsd] {
-        socket.set_read_timeout(Some(PATIENCE)).unwrap();
+        socket.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
     }
     let agent = start(&format!(
         "statsd_address = \"{}\" dogstatsd_addr = \"{}\" dogstatsd_tags = [\"env:test\"] statsite_address = \"{}\"",
@@ -49,14 +52,17 @@ async fn counters_and_gauges_reach_every_sink() {
     .await;
     let listening = tokio::task::spawn_blocking(move || {
         let plain = ["consul.raft.apply:1.000000|c", "consul.state.nodes.dc1:"];
-        hears(|buffer| statsd.recv(buffer), &plain);
+        read_until(|buffer| statsd.recv(buffer), &plain);
         let tagged = ["consul.raft.apply:1.000000|c|#env:test", "consul.state.nodes:"];
-        let heard = hears(|buffer| dogstatsd.recv(buffer), &tagged);
-        assert!(heard.contains("|g|#env:test,datacenter:dc1\n"), "{heard}");
+        let received = read_until(|buffer| dogstatsd.recv(buffer), &tagged);
+        assert!(received.contains("|g|#env:test,datacenter:dc1\n"), "{received}");
         let (mut stream, _) = statsite.accept().unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
-        hears(|buffer| stream.read(buffer), &plain);
+        stream.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
+        read_until(|buffer| stream.read(buffer), &plain);
     });
-    tokio::time::timeout(3 * PATIENCE + Duration::from_secs(1), listening).await.unwrap().unwrap();
+    tokio::time::timeout(3 * WAIT_TIMEOUT + Duration::from_secs(1), listening)
+        .await
+        .unwrap()
+        .unwrap();
     agent.shutdown().await;
 }

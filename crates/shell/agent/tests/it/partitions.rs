@@ -5,7 +5,7 @@ use model::{
     Caller, CheckStatus, ConfigEntry, HealthCheck, Namespace, NodeService, Partition, PeeringState,
     Scope, Secret, Str, Tenancy, catalog::Registration,
 };
-use product_tests::poll::PATIENCE;
+use product_tests::poll::WAIT_TIMEOUT;
 use serde_json::json;
 use server::{Establish, GenerateToken, ReadOptions, Server};
 use state::{Command, query};
@@ -36,7 +36,7 @@ async fn establish(server: &Server, partition: &str, peer: &str, token: Secret<S
 }
 
 /// Registers an instance of `web` and exports it.
-async fn offer(server: &Server, tenancy: &Tenancy, id: &str, peer: &str) {
+async fn register_and_export(server: &Server, tenancy: &Tenancy, id: &str, peer: &str) {
     let mut check = HealthCheck::new(server.options().node_name.clone(), "c".into());
     check.service_id = id.into();
     check.namespace = tenancy.namespace.clone();
@@ -47,7 +47,7 @@ async fn offer(server: &Server, tenancy: &Tenancy, id: &str, peer: &str) {
     };
     let registration = Registration {
         scope: Scope::local(&tenancy.partition),
-        node: server.own_node(),
+        node: server.local_node(),
         skip_node_update: true,
         service: Some(service),
         checks: vec![check],
@@ -70,10 +70,10 @@ async fn imported(server: &Server, partition: &str, peer: &str, count: usize) ->
         namespace: "*".into(),
         peer: peer.into(),
     };
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     let mut min_index = 0;
     loop {
-        let options = ReadOptions { min_index, wait: PATIENCE, ..ReadOptions::default() };
+        let options = ReadOptions { min_index, wait: WAIT_TIMEOUT, ..ReadOptions::default() };
         let read = server.cluster().query(&Caller::Server, &query, options).await.unwrap();
         let rows = read.result.value().iter().flatten();
         let ids: Vec<String> =
@@ -86,7 +86,7 @@ async fn imported(server: &Server, partition: &str, peer: &str, count: usize) ->
     }
 }
 
-async fn partitioned(agent: &Agent) {
+async fn create_partitions(agent: &Agent) {
     for name in ["red", "blue"] {
         let partition = Partition { name: name.into(), ..Partition::builtin() };
         let put = Command::PartitionPut { partition, create: true };
@@ -110,7 +110,7 @@ fn states(server: &Server) -> Vec<(Str, PeeringState)> {
 async fn same_peer_name_is_isolated_per_partition() {
     let hub = start("hub").await;
     let others = [("red", start("dc1").await), ("blue", start("dc2").await)];
-    partitioned(&hub).await;
+    create_partitions(&hub).await;
     for (partition, other) in &others {
         // The hub is the acceptor in one partition and the dialer in the other.
         if *partition == "red" {
@@ -120,9 +120,10 @@ async fn same_peer_name_is_isolated_per_partition() {
             let token = token(other.server(), "default", "hub").await;
             establish(hub.server(), partition, NAME, token).await;
         }
-        offer(other.server(), &Tenancy::default(), &format!("of-{partition}"), "hub").await;
-        let own = Tenancy { partition: (*partition).into(), namespace: "dev".into() };
-        offer(hub.server(), &own, &format!("hub-{partition}"), NAME).await;
+        register_and_export(other.server(), &Tenancy::default(), &format!("of-{partition}"), "hub")
+            .await;
+        let tenancy = Tenancy { partition: (*partition).into(), namespace: "dev".into() };
+        register_and_export(hub.server(), &tenancy, &format!("hub-{partition}"), NAME).await;
     }
     for (partition, other) in &others {
         assert_eq!(
@@ -139,7 +140,7 @@ async fn same_peer_name_is_isolated_per_partition() {
 
     let delete = Command::PartitionDelete { name: "red".into() };
     hub.server().cluster().command(&Caller::Server, delete).await.unwrap();
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     while hub.server().store().has_partition("red") {
         assert!(Instant::now() < deadline, "red is still there: {:?}", states(hub.server()));
         tokio::task::yield_now().await;

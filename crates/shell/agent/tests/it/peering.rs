@@ -6,7 +6,7 @@ use model::{
     Caller, CheckStatus, ConfigEntry, HealthCheck, NodeService, PeeringState, Scope, Secret,
     Tenancy, catalog::Registration,
 };
-use product_tests::{poll::PATIENCE, ports};
+use product_tests::{poll::WAIT_TIMEOUT, ports};
 use serde_json::json;
 use server::{Establish, GenerateToken, ReadOptions, RpcError, Server};
 use state::{Command, ServiceQuery, query};
@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use wire::peerstream::ExchangeSecretRequest;
 
 pub(super) fn free_port() -> String {
-    ports::one().to_string()
+    ports::free_port().to_string()
 }
 
 pub(super) async fn start(datacenter: &str) -> Agent {
@@ -46,8 +46,8 @@ pub(super) async fn start_with(datacenter: &str, flags: &[&str]) -> Agent {
     let args = config::parse_args(&argv).unwrap();
     let (config, _) = agent::load(&args).unwrap();
     let (agent, _) = Agent::start(args, config).await.unwrap();
-    let deadline = Instant::now() + PATIENCE;
-    while agent.server().ready_soon().await.is_err()
+    let deadline = Instant::now() + WAIT_TIMEOUT;
+    while agent.server().wait_ready().await.is_err()
         || agent.server().store().ca_state().is_none()
         || !agent.server().certificate().is_ready()
     {
@@ -63,7 +63,7 @@ pub(super) async fn register(server: &Server, id: &str, status: CheckStatus) {
     check.status = status.as_str().into();
     let registration = Registration {
         scope: Scope::default(),
-        node: server.own_node(),
+        node: server.local_node(),
         skip_node_update: true,
         service: Some(NodeService { port: 80, ..NodeService::new(id.into(), "web".into()) }),
         checks: vec![check],
@@ -92,10 +92,10 @@ pub(super) async fn wait_for_web(server: &Server, peer: &str, expected: &[(&str,
         connect: false,
         tags: Vec::new(),
     };
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     let mut min_index = 0;
     loop {
-        let options = ReadOptions { min_index, wait: PATIENCE, ..ReadOptions::default() };
+        let options = ReadOptions { min_index, wait: WAIT_TIMEOUT, ..ReadOptions::default() };
         let read = server.cluster().query(&Caller::Server, &query, options).await.unwrap();
         let rows = read.result.value();
         let found: Vec<(&str, CheckStatus)> =
@@ -110,7 +110,7 @@ pub(super) async fn wait_for_web(server: &Server, peer: &str, expected: &[(&str,
 
 pub(super) async fn wait_for_state(server: &Server, name: &str, expected: Option<PeeringState>) {
     let query = query::PeeringGet { partition: "default".into(), name: name.into() };
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     loop {
         let read =
             server.cluster().query(&Caller::Server, &query, ReadOptions::default()).await.unwrap();
@@ -247,8 +247,8 @@ async fn invalid_secrets_never_reach_the_raft_log() {
                 peer_id: peer_id.to_owned(),
                 establishment_secret: secret.to_owned(),
             };
-            let refused = client.exchange_secret(request).await.unwrap_err();
-            assert_eq!(refused.code(), code, "{peer_id}: {}", refused.message());
+            let error = client.exchange_secret(request).await.unwrap_err();
+            assert_eq!(error.code(), code, "{peer_id}: {}", error.message());
         }
         if agent.server().store().index() == before {
             break;
@@ -278,8 +278,8 @@ async fn accepting_peering_cannot_become_dialer() {
     let (one, two) = (start("dc1").await, start("dc2").await);
     peer_up(one.server(), two.server()).await;
     let back = token(two.server(), "other").await;
-    let refused = establish(one.server(), "beta", &back).await.unwrap_err().to_string();
-    assert!(refused.contains("there is an existing peering expecting to be dialed"), "{refused}");
+    let error = establish(one.server(), "beta", &back).await.unwrap_err().to_string();
+    assert!(error.contains("there is an existing peering expecting to be dialed"), "{error}");
     one.shutdown().await;
     two.shutdown().await;
 }

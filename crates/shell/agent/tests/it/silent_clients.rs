@@ -1,6 +1,6 @@
 //! gRPC clients that connect but never complete the HTTP/2 preface.
 
-use product_tests::poll::PATIENCE;
+use product_tests::poll::WAIT_TIMEOUT;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
@@ -10,7 +10,7 @@ use tokio::{
 use crate::peering::{free_port, start_with_grpc};
 
 /// Maximum number of connections without an HTTP/2 preface per address.
-const SILENT: usize = 100;
+const MAX_SILENT_CONNECTIONS: usize = 100;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn limits_silent_connections_per_address() {
@@ -18,23 +18,23 @@ async fn limits_silent_connections_per_address() {
     let agent = start_with_grpc("dc1", &port).await;
     let connect = || async { TcpStream::connect(format!("127.0.0.1:{port}")).await.unwrap() };
     let mut silent = Vec::new();
-    for _ in 0..SILENT {
+    for _ in 0..MAX_SILENT_CONNECTIONS {
         silent.push(connect().await);
     }
     // An incomplete preface does not count.
     silent[0].write_all(b"PRI").await.unwrap();
     let mut one_more = connect().await;
-    let refused = timeout(PATIENCE, one_more.read_to_end(&mut Vec::new())).await;
-    assert!(refused.is_ok(), "one more was let in");
-    let (first, last) = (0, SILENT - 1);
+    let closed = timeout(WAIT_TIMEOUT, one_more.read_to_end(&mut Vec::new())).await;
+    assert!(closed.is_ok(), "one more was let in");
+    let (first, last) = (0, MAX_SILENT_CONNECTIONS - 1);
     // An accepted connection would only close on its timeout, after the earlier ones. Those are
     // still open, so it was rejected immediately.
     assert!(silent[last].try_read(&mut [0; 16]).is_err(), "those before were not spared");
 
     for number in [first, last] {
-        let mut said = Vec::new();
-        let ended = silent[number].read_to_end(&mut said);
-        assert!(timeout(PATIENCE, ended).await.is_ok(), "{number} is still there");
+        let mut received = Vec::new();
+        let ended = silent[number].read_to_end(&mut received);
+        assert!(timeout(WAIT_TIMEOUT, ended).await.is_ok(), "{number} is still there");
     }
     drop(silent);
     let endpoint = tonic::transport::Endpoint::from_shared(format!("http://127.0.0.1:{port}"));

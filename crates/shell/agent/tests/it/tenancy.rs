@@ -4,13 +4,13 @@ use std::fs;
 
 use agent::{Agent, LoadError};
 use model::{Caller, Partition, Scope};
-use product_tests::{poll::PATIENCE, ports};
+use product_tests::{poll::WAIT_TIMEOUT, ports};
 use state::{Command, query};
 use tokio::time::Instant;
 
 /// Returns HCL that disables all listeners and assigns a free server port.
 fn without_listeners() -> String {
-    let server = ports::one();
+    let server = ports::free_port();
     format!("ports {{ http = -1 https = -1 dns = -1 grpc = -1 grpc_tls = -1 server = {server} }}")
 }
 
@@ -39,9 +39,9 @@ fn rows(agent: &Agent, partition: &str) -> (Vec<String>, Vec<String>) {
     )
 }
 
-async fn until(agent: &Agent, holds: impl Fn(&Agent) -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !holds(agent) {
+async fn wait_until(agent: &Agent, condition: impl Fn(&Agent) -> bool) {
+    let deadline = Instant::now() + WAIT_TIMEOUT;
+    while !condition(agent) {
         assert!(Instant::now() < deadline, "{:?}", rows(agent, "ops"));
         tokio::task::yield_now().await;
     }
@@ -52,16 +52,16 @@ async fn an_agent_registers_when_its_partition_is_created() {
     let service = "service { name = \"web\" check { ttl = \"1h\" } }";
     let (args, config) = load(&["-hcl", service]).unwrap();
     let (agent, _) = Agent::start(args, config).await.unwrap();
-    let own = (vec!["consul".to_owned()], vec!["serfHealth".to_owned()]);
-    until(&agent, |agent| rows(agent, "default") == own).await;
+    let server_rows = (vec!["consul".to_owned()], vec!["serfHealth".to_owned()]);
+    wait_until(&agent, |agent| rows(agent, "default") == server_rows).await;
     assert_eq!(rows(&agent, "ops"), (Vec::new(), Vec::new()));
     let partition = Partition { name: "ops".into(), ..Partition::builtin() };
     let create = Command::PartitionPut { partition, create: true };
     agent.server().cluster().command(&Caller::Server, create).await.unwrap();
-    agent.local().flush(Instant::now() + PATIENCE).await.unwrap();
+    agent.local().flush(Instant::now() + WAIT_TIMEOUT).await.unwrap();
     let all = (vec!["web".to_owned()], vec!["serfHealth".to_owned(), "service:web".to_owned()]);
-    until(&agent, |agent| rows(agent, "ops") == all).await;
-    assert_eq!(rows(&agent, "default"), own);
+    wait_until(&agent, |agent| rows(agent, "ops") == all).await;
+    assert_eq!(rows(&agent, "default"), server_rows);
     agent.shutdown().await;
 }
 
@@ -88,10 +88,10 @@ async fn a_definition_for_another_partition_names_its_file() {
 /// Starts a server in a partition, with a service and a data directory.
 async fn start_in(partition: &str, data_dir: &str) -> Agent {
     let service = "service { name = \"web\" check { ttl = \"1h\" } }";
-    let place = ["-server", "-bootstrap", "-bind=127.0.0.1", "-node=n", "-data-dir", data_dir];
+    let base_args = ["-server", "-bootstrap", "-bind=127.0.0.1", "-node=n", "-data-dir", data_dir];
     let ports = without_listeners();
     let rest = ["-partition", partition, "-hcl", &ports, "-hcl", service];
-    let args = config::parse_args(&[&place[..], &rest].concat()).unwrap();
+    let args = config::parse_args(&[&base_args[..], &rest].concat()).unwrap();
     let (config, _) = agent::load(&args).unwrap();
     Agent::start(args, config).await.unwrap().0
 }
@@ -109,21 +109,21 @@ async fn moved_agent_deregisters_from_former_partition() {
         let create = Command::PartitionPut { partition, create: true };
         agent.server().cluster().command(&Caller::Server, create).await.unwrap();
     }
-    until(&agent, |agent| rows(agent, "ops") == all).await;
+    wait_until(&agent, |agent| rows(agent, "ops") == all).await;
     agent.shutdown().await;
 
     let agent = start_in("dev", data_dir).await;
-    until(&agent, |agent| rows(agent, "dev") == all && rows(agent, "ops") == none).await;
+    wait_until(&agent, |agent| rows(agent, "dev") == all && rows(agent, "ops") == none).await;
     let nodes = query::NodeList { scope: Scope::local("ops") };
     assert!(agent.server().store().query(&nodes).is_empty());
     agent.shutdown().await;
 
     let agent = start_in("default", data_dir).await;
     let both = (vec!["consul".to_owned(), "web".to_owned()], all.1.clone());
-    until(&agent, |agent| rows(agent, "default") == both && rows(agent, "dev") == none).await;
+    wait_until(&agent, |agent| rows(agent, "default") == both && rows(agent, "dev") == none).await;
     agent.shutdown().await;
 
     let agent = start_in("ops", data_dir).await;
-    until(&agent, |agent| rows(agent, "ops") == all && rows(agent, "default") == server).await;
+    wait_until(&agent, |agent| rows(agent, "ops") == all && rows(agent, "default") == server).await;
     agent.shutdown().await;
 }

@@ -30,9 +30,9 @@ async fn failed_token_generation_leaves_no_peering() {
         meta: Default::default(),
         server_external_addresses: Vec::new(),
     };
-    let refused =
+    let error =
         agent.server().cluster().operate(&Caller::Server, request).await.unwrap_err().to_string();
-    assert!(refused.contains("ports.grpc_tls"), "{refused}");
+    assert!(error.contains("ports.grpc_tls"), "{error}");
     wait_for_state(agent.server(), "beta", None).await;
     agent.shutdown().await;
 }
@@ -48,9 +48,9 @@ async fn dials_external_addresses_by_hostname() {
         meta: Default::default(),
         server_external_addresses: vec![format!("localhost:{port}")],
     };
-    let made = one.server().cluster().operate(&Caller::Server, request).await.unwrap();
-    assert_eq!(made.warnings, Vec::<String>::new());
-    establish(two.server(), "alpha", made.token.expose()).await.unwrap();
+    let generated = one.server().cluster().operate(&Caller::Server, request).await.unwrap();
+    assert_eq!(generated.warnings, Vec::<String>::new());
+    establish(two.server(), "alpha", generated.token.expose()).await.unwrap();
     wait_for_state(two.server(), "alpha", Some(PeeringState::Active)).await;
     one.shutdown().await;
     two.shutdown().await;

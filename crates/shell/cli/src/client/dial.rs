@@ -16,9 +16,9 @@ use super::tunnel;
 use crate::input::reason;
 
 /// Idle time before the first TCP keepalive probe.
-const SILENCE: Duration = Duration::from_secs(30);
+const KEEPALIVE_IDLE: Duration = Duration::from_secs(30);
 /// Interval between keepalive probes. The connection is dropped after three unanswered probes.
-const ASK_AGAIN: Duration = Duration::from_secs(10);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A connected byte stream.
 pub(super) trait Connection: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -32,7 +32,7 @@ pub(super) async fn dial(
 ) -> Result<Box<dyn Connection>, String> {
     match &options.address.endpoint {
         Endpoint::Unix(path) => match UnixStream::connect(path).await {
-            Ok(stream) => encrypt(options, tls, "localhost", stream).await,
+            Ok(stream) => maybe_wrap_tls(options, tls, "localhost", stream).await,
             Err(error) => Err(format!("dial unix {}: connect: {}", path.display(), reason(&error))),
         },
         Endpoint::Tcp(host, port) => {
@@ -40,52 +40,53 @@ pub(super) async fn dial(
                 let (proxy_host, proxy_port) = tunnel::address(proxy)?;
                 let mut stream = connect(proxy_host, proxy_port, " (HTTPS_PROXY)").await?;
                 tunnel::open(&mut stream, proxy, host, *port).await?;
-                return encrypt(options, tls, host, stream).await;
+                return maybe_wrap_tls(options, tls, host, stream).await;
             }
-            let advice = if options.is_agent { NOBODY } else { "" };
-            encrypt(options, tls, host, connect(host, *port, advice).await?).await
+            let hint = if options.is_agent { NO_AGENT_HINT } else { "" };
+            maybe_wrap_tls(options, tls, host, connect(host, *port, hint).await?).await
         }
     }
 }
 
 /// Hint appended when the agent's address refuses the connection.
-const NOBODY: &str =
+const NO_AGENT_HINT: &str =
     "; no agent is listening at this address: start one (`consul agent -dev`), or set -http-addr";
 
-/// Tries each address of `host` in turn. Reports the first failure, with `advice` appended if the
+/// Tries each address of `host` in turn. Reports the first failure, with `hint` appended if the
 /// connection was refused.
-async fn connect(host: &str, port: u16, advice: &str) -> Result<TcpStream, String> {
-    let lookup = |why: &str| format!("dial tcp: lookup {host}: {why}");
-    let found = tokio::net::lookup_host((host, port)).await.map_err(|_| lookup("no such host"))?;
-    let mut first = None;
-    for address in found {
+async fn connect(host: &str, port: u16, hint: &str) -> Result<TcpStream, String> {
+    let lookup_error = |cause: &str| format!("dial tcp: lookup {host}: {cause}");
+    let addresses =
+        tokio::net::lookup_host((host, port)).await.map_err(|_| lookup_error("no such host"))?;
+    let mut first_error = None;
+    for address in addresses {
         match TcpStream::connect(address).await {
             Ok(stream) => {
                 // Requests are small, so disable Nagle. Keepalive stops a blocking query from
                 // hanging forever when the agent's host disappears. Both options are best effort.
                 drop(stream.set_nodelay(true));
-                let alive = TcpKeepalive::new().with_time(SILENCE).with_interval(ASK_AGAIN);
-                drop(SockRef::from(&stream).set_tcp_keepalive(&alive.with_retries(3)));
+                let keepalive =
+                    TcpKeepalive::new().with_time(KEEPALIVE_IDLE).with_interval(KEEPALIVE_INTERVAL);
+                drop(SockRef::from(&stream).set_tcp_keepalive(&keepalive.with_retries(3)));
                 return Ok(stream);
             }
             Err(error) => {
-                let advice = match error.kind() {
-                    std::io::ErrorKind::ConnectionRefused => advice,
+                let hint = match error.kind() {
+                    std::io::ErrorKind::ConnectionRefused => hint,
                     _ => "",
                 };
                 let reason = reason(&error);
-                first.get_or_insert_with(|| {
-                    format!("dial tcp {address}: connect: {reason}{advice}")
-                });
+                first_error
+                    .get_or_insert_with(|| format!("dial tcp {address}: connect: {reason}{hint}"));
             }
         }
     }
-    Err(first.unwrap_or_else(|| lookup("no such host")))
+    Err(first_error.unwrap_or_else(|| lookup_error("no such host")))
 }
 
 /// Wraps `stream` in TLS if `tls` is set. The server name comes from the options and defaults to
 /// `host`.
-async fn encrypt(
+async fn maybe_wrap_tls(
     options: &ClientOptions,
     tls: Option<&Arc<ClientConfig>>,
     host: &str,
@@ -97,18 +98,18 @@ async fn encrypt(
         .map_err(|_| format!("tls: {name:?} is not a server name"))?;
     match TlsConnector::from(Arc::clone(tls)).connect(name, stream).await {
         Ok(stream) => Ok(Box::new(stream)),
-        Err(error) => Err(format!("tls: {}", refused(options, &error))),
+        Err(error) => Err(format!("tls: {}", describe_tls_error(options, &error))),
     }
 }
 
 /// Describes a failed TLS handshake, with a suggested fix.
-fn refused(options: &ClientOptions, error: &std::io::Error) -> String {
+fn describe_tls_error(options: &ClientOptions, error: &std::io::Error) -> String {
     match error.get_ref().and_then(|error| error.downcast_ref()) {
         Some(rustls::Error::InvalidMessage(_)) => {
             let host = &options.address.host;
             format!("the server speaks plain HTTP at {host}: use http://{host}")
         }
-        Some(error) => pki::refusal(error).unwrap_or_else(|| error.to_string()),
+        Some(error) => pki::describe_verification_error(error).unwrap_or_else(|| error.to_string()),
         None => error.to_string(),
     }
 }

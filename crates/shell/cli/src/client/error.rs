@@ -86,7 +86,7 @@ impl ClientError {
 }
 
 /// Returns the root cause of a failed HTTP exchange.
-pub(super) fn broken(error: &hyper::Error) -> String {
+pub(super) fn transport_reason(error: &hyper::Error) -> String {
     if error.is_incomplete_message() || error.is_closed() || error.is_canceled() {
         return "EOF".to_owned();
     }

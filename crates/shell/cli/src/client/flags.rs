@@ -4,19 +4,19 @@ use crate::goflag::{FlagSet, Section};
 
 /// The groups of shared flags that a command accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Groups {
+pub(crate) struct FlagGroups {
     server: bool,
     namespace: bool,
     partition: bool,
 }
 
-impl Groups {
-    pub(crate) const C: Self = Self { server: false, namespace: false, partition: false };
-    pub(crate) const CS: Self = Self { server: true, ..Self::C };
-    pub(crate) const CP: Self = Self { partition: true, ..Self::C };
-    pub(crate) const CM: Self = Self { namespace: true, ..Self::CP };
-    pub(crate) const CSP: Self = Self { partition: true, ..Self::CS };
-    pub(crate) const CSM: Self = Self { namespace: true, ..Self::CSP };
+impl FlagGroups {
+    pub(crate) const CLIENT: Self = Self { server: false, namespace: false, partition: false };
+    pub(crate) const SERVER: Self = Self { server: true, ..Self::CLIENT };
+    pub(crate) const CLIENT_PARTITION: Self = Self { partition: true, ..Self::CLIENT };
+    pub(crate) const CLIENT_TENANCY: Self = Self { namespace: true, ..Self::CLIENT_PARTITION };
+    pub(crate) const SERVER_PARTITION: Self = Self { partition: true, ..Self::SERVER };
+    pub(crate) const SERVER_TENANCY: Self = Self { namespace: true, ..Self::SERVER_PARTITION };
 }
 
 /// Raw values of the shared flags; `None` if a flag was not given.
@@ -38,7 +38,7 @@ pub(crate) struct ClientFlags {
 
 impl ClientFlags {
     /// Registers the flags of `groups` in `set`.
-    pub(crate) fn bind<'a>(&'a mut self, set: &mut FlagSet<'a>, groups: Groups) {
+    pub(crate) fn bind<'a>(&'a mut self, set: &mut FlagSet<'a>, groups: FlagGroups) {
         set.section(Section::Http);
         set.optional(&mut self.address, "http-addr", "address", HTTP_ADDR);
         set.optional(&mut self.token, "token", "value", TOKEN);

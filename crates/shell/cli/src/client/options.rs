@@ -21,7 +21,7 @@ pub(crate) struct ClientOptions {
     pub(super) authorization: Option<HeaderValue>,
     pub(super) tls: TlsOptions,
     /// Query parameters added to every request: datacenter, namespace and partition.
-    pub(super) defaults: Vec<(&'static str, String)>,
+    pub(super) default_params: Vec<(&'static str, String)>,
     /// Allows stale reads from any server.
     pub(super) stale: bool,
     /// `false` if the target is a third-party server rather than an agent.
@@ -59,33 +59,35 @@ impl ClientOptions {
         flags: &ClientFlags,
         environment: &Environment,
     ) -> Result<Self, ClientError> {
-        let pick = |flag: &Option<String>, name: &str| pick(flag, environment, name);
-        let address = pick(&flags.address, "CONSUL_HTTP_ADDR");
+        let flag_or_env = |flag: &Option<String>, name: &str| flag_or_env(flag, environment, name);
+        let address = flag_or_env(&flags.address, "CONSUL_HTTP_ADDR");
         let tls = boolean(environment, "CONSUL_HTTP_SSL")?.unwrap_or(false);
         let verify = boolean(environment, "CONSUL_HTTP_SSL_VERIFY")?.unwrap_or(true);
-        let path = |flag, name| pick(flag, name).map(|path| environment.path(&path));
-        let defaults = [
+        let path = |flag, name| flag_or_env(flag, name).map(|path| environment.path(&path));
+        let default_params = [
             ("dc", flags.datacenter.clone().filter(|dc| !dc.is_empty())),
-            ("ns", pick(&flags.namespace, "CONSUL_NAMESPACE")),
-            ("partition", pick(&flags.partition, "CONSUL_PARTITION")),
+            ("ns", flag_or_env(&flags.namespace, "CONSUL_NAMESPACE")),
+            ("partition", flag_or_env(&flags.partition, "CONSUL_PARTITION")),
         ];
         Ok(Self {
             address: Address::parse(address.as_deref().unwrap_or("127.0.0.1:8500"), tls)?,
-            token: token(flags, environment)?.map(|token| secret(&token, "token")).transpose()?,
+            token: token(flags, environment)?
+                .map(|token| sensitive_header(&token, "token"))
+                .transpose()?,
             authorization: environment
                 .variable("CONSUL_HTTP_AUTH")
-                .map(|auth| secret(&basic(auth), "value of CONSUL_HTTP_AUTH"))
+                .map(|auth| sensitive_header(&basic_auth(auth), "value of CONSUL_HTTP_AUTH"))
                 .transpose()?,
             tls: TlsOptions {
                 ca_file: path(&flags.ca_file, "CONSUL_CACERT"),
                 ca_path: path(&flags.ca_path, "CONSUL_CAPATH"),
                 client_cert: path(&flags.client_cert, "CONSUL_CLIENT_CERT"),
                 client_key: path(&flags.client_key, "CONSUL_CLIENT_KEY"),
-                server_name: pick(&flags.tls_server_name, "CONSUL_TLS_SERVER_NAME")
+                server_name: flag_or_env(&flags.tls_server_name, "CONSUL_TLS_SERVER_NAME")
                     .map(|name| without_port(&name).to_owned()),
                 skip_verify: !verify,
             },
-            defaults: defaults
+            default_params: default_params
                 .into_iter()
                 .filter_map(|(name, value)| Some((name, value?)))
                 .collect(),
@@ -97,13 +99,13 @@ impl ClientOptions {
 
     /// Returns options for a third-party server: no token is sent, and the system trust store is
     /// used.
-    pub(crate) fn elsewhere(url: &str) -> Result<Self, ClientError> {
+    pub(crate) fn external(url: &str) -> Result<Self, ClientError> {
         Ok(Self {
             address: Address::parse(url, false)?,
             token: None,
             authorization: None,
             tls: TlsOptions::default(),
-            defaults: Vec::new(),
+            default_params: Vec::new(),
             stale: false,
             is_agent: false,
             proxy: None,
@@ -115,13 +117,17 @@ impl ClientOptions {
 pub(crate) fn tenancy(flags: &ClientFlags, environment: &Environment) -> Tenancy {
     let or_default = |name: Option<String>| name.map_or_else(default_name, Into::into);
     Tenancy {
-        partition: or_default(pick(&flags.partition, environment, "CONSUL_PARTITION")),
-        namespace: or_default(pick(&flags.namespace, environment, "CONSUL_NAMESPACE")),
+        partition: or_default(flag_or_env(&flags.partition, environment, "CONSUL_PARTITION")),
+        namespace: or_default(flag_or_env(&flags.namespace, environment, "CONSUL_NAMESPACE")),
     }
 }
 
 /// Returns the flag's value if it is non-empty, otherwise the environment variable `name`.
-pub(crate) fn pick(flag: &Option<String>, environment: &Environment, name: &str) -> Option<String> {
+pub(crate) fn flag_or_env(
+    flag: &Option<String>,
+    environment: &Environment,
+    name: &str,
+) -> Option<String> {
     flag.clone()
         .filter(|value| !value.is_empty())
         .or_else(|| environment.variable(name).map(str::to_owned))
@@ -130,13 +136,13 @@ pub(crate) fn pick(flag: &Option<String>, environment: &Environment, name: &str)
 /// Resolves the token, in order of precedence: `-token-file`, `-token`, `CONSUL_HTTP_TOKEN_FILE`,
 /// `CONSUL_HTTP_TOKEN`. Empty files are ignored.
 fn token(flags: &ClientFlags, environment: &Environment) -> Result<Option<String>, ClientError> {
-    let given = |flag: &Option<String>| flag.clone().filter(|value| !value.is_empty());
-    if let Some(path) = given(&flags.token_file)
+    let non_empty = |flag: &Option<String>| flag.clone().filter(|value| !value.is_empty());
+    if let Some(path) = non_empty(&flags.token_file)
         && let Some(token) = read_token(environment, &path)?
     {
         return Ok(Some(token));
     }
-    if let Some(token) = given(&flags.token) {
+    if let Some(token) = non_empty(&flags.token) {
         return Ok(Some(token));
     }
     if let Some(path) = environment.variable("CONSUL_HTTP_TOKEN_FILE")
@@ -148,9 +154,10 @@ fn token(flags: &ClientFlags, environment: &Environment) -> Result<Option<String
 }
 
 fn read_token(environment: &Environment, path: &str) -> Result<Option<String>, ClientError> {
-    let unusable = |reason| ClientError::TokenFile { path: path.to_owned(), reason };
-    let bytes = std::fs::read(environment.path(path)).map_err(|error| unusable(reason(&error)))?;
-    let text = text::decode(bytes).map_err(|error| unusable(error.to_string()))?;
+    let file_error = |reason| ClientError::TokenFile { path: path.to_owned(), reason };
+    let bytes =
+        std::fs::read(environment.path(path)).map_err(|error| file_error(reason(&error)))?;
+    let text = text::decode(bytes).map_err(|error| file_error(error.to_string()))?;
     Ok(Some(text.trim().to_owned()).filter(|token| !token.is_empty()))
 }
 
@@ -162,12 +169,12 @@ fn boolean(environment: &Environment, name: &'static str) -> Result<Option<bool>
     }
 }
 
-fn basic(auth: &str) -> String {
+fn basic_auth(auth: &str) -> String {
     let (user, password) = auth.split_once(':').unwrap_or((auth, ""));
     format!("Basic {}", STANDARD.encode(format!("{user}:{password}")))
 }
 
-fn secret(text: &str, what: &'static str) -> Result<HeaderValue, ClientError> {
+fn sensitive_header(text: &str, what: &'static str) -> Result<HeaderValue, ClientError> {
     let mut value = HeaderValue::from_str(text).map_err(|_| ClientError::BadHeader(what))?;
     value.set_sensitive(true);
     Ok(value)

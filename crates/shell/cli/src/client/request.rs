@@ -14,13 +14,13 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::dial::dial;
-use super::error::{ClientError, broken};
-use super::response::{Lines, Response};
-use super::upload::{Outgoing, Upload};
-use super::write_first::AskingFirst;
+use super::error::{ClientError, transport_reason};
+use super::response::{LineStream, Response};
+use super::upload::{RequestBody, Upload};
+use super::write_first::WriteFirstStream;
 use super::{Client, encode};
 
-const TOKEN: HeaderName = HeaderName::from_static("x-consul-token");
+const TOKEN_HEADER: HeaderName = HeaderName::from_static("x-consul-token");
 
 /// A request builder. Nothing is sent until one of the send methods is called.
 pub(crate) struct Request<'a> {
@@ -47,7 +47,7 @@ impl<'a> Request<'a> {
             body: None,
             upload: None,
         };
-        for (name, value) in &client.options.defaults {
+        for (name, value) in &client.options.default_params {
             request = request.query(name, value);
         }
         if client.options.stale && request.method == Method::GET {
@@ -63,7 +63,7 @@ impl<'a> Request<'a> {
     }
 
     /// Overrides a default query parameter, unless `value` is empty.
-    pub(crate) fn instead(mut self, name: &'static str, value: &str) -> Self {
+    pub(crate) fn override_query(mut self, name: &'static str, value: &str) -> Self {
         if !value.is_empty() {
             self.query.insert(name, vec![value.to_owned()]);
         }
@@ -95,9 +95,9 @@ impl<'a> Request<'a> {
     /// Sends the request and returns the response, whatever its status.
     pub(crate) async fn send(self) -> Result<Response, ClientError> {
         let client = self.client;
-        let describe = self.describe();
+        let error_mapper = self.error_mapper();
         let (response, sender) = self.exchange().await?;
-        let response = Response::read(response).await.map_err(describe)?;
+        let response = Response::read(response).await.map_err(error_mapper)?;
         client.idle.replace(Some(sender));
         Ok(response)
     }
@@ -114,21 +114,21 @@ impl<'a> Request<'a> {
 
     /// Sends the request and maps a 404 to `None`. Any other status except 200 is an error.
     pub(crate) async fn find(self) -> Result<Option<Response>, ClientError> {
-        self.send().await?.found()
+        self.send().await?.ok_or_not_found()
     }
 
     /// Sends the request and streams the response line by line.
-    pub(crate) async fn send_lines(self) -> Result<Lines, ClientError> {
-        let describe = self.describe();
+    pub(crate) async fn send_lines(self) -> Result<LineStream, ClientError> {
+        let error_mapper = self.error_mapper();
         let (response, sender) = self.exchange().await?;
         if response.status().as_u16() == 200 {
-            return Ok(Lines::new(response, sender));
+            return Ok(LineStream::new(response, sender));
         }
-        Err(Response::read(response).await.map_err(describe)?.unexpected())
+        Err(Response::read(response).await.map_err(error_mapper)?.status_error())
     }
 
     /// Returns a function that wraps a transport failure with the method and URL.
-    fn describe(&self) -> impl Fn(String) -> ClientError + use<> {
+    fn error_mapper(&self) -> impl Fn(String) -> ClientError + use<> {
         let method = capitalised(&self.method);
         let url = format!("{}{}", self.client.options.address.base(), self.path_and_query());
         move |reason| ClientError::Transport { method: method.clone(), url: url.clone(), reason }
@@ -147,19 +147,19 @@ impl<'a> Request<'a> {
 
     async fn exchange(
         mut self,
-    ) -> Result<(http::Response<Incoming>, SendRequest<Outgoing>), ClientError> {
-        let describe = self.describe();
+    ) -> Result<(http::Response<Incoming>, SendRequest<RequestBody>), ClientError> {
+        let error_mapper = self.error_mapper();
         let request = self.build()?.map(|bytes| match self.upload.take() {
             Some(upload) => Either::Right(*upload),
             None => Either::Left(bytes),
         });
-        let mut sender = match self.client.reusable().await {
+        let mut sender = match self.client.take_idle_connection().await {
             Some(sender) => sender,
-            None => self.client.connect().await.map_err(&describe)?,
+            None => self.client.connect().await.map_err(&error_mapper)?,
         };
         match sender.send_request(request).await {
             Ok(response) => Ok((response, sender)),
-            Err(error) => Err(describe(broken(&error))),
+            Err(error) => Err(error_mapper(transport_reason(&error))),
         }
     }
 
@@ -172,7 +172,7 @@ impl<'a> Request<'a> {
             .header(header::HOST, &options.address.host)
             .header(header::USER_AGENT, concat!("proconsul/", env!("CARGO_PKG_VERSION")));
         if let Some(token) = &options.token {
-            builder = builder.header(TOKEN, token);
+            builder = builder.header(TOKEN_HEADER, token);
         }
         if let Some(authorization) = &options.authorization {
             builder = builder.header(header::AUTHORIZATION, authorization);
@@ -194,17 +194,17 @@ impl<'a> Request<'a> {
 
 impl Client {
     /// Takes the idle connection, unless the agent has closed it.
-    async fn reusable(&self) -> Option<SendRequest<Outgoing>> {
+    async fn take_idle_connection(&self) -> Option<SendRequest<RequestBody>> {
         let mut sender = self.idle.take()?;
         sender.ready().await.ok()?;
         Some(sender)
     }
 
-    async fn connect(&self) -> Result<SendRequest<Outgoing>, String> {
+    async fn connect(&self) -> Result<SendRequest<RequestBody>, String> {
         let stream = dial(&self.options, self.tls.as_ref()).await?;
-        let stream = TokioIo::new(AskingFirst::new(stream));
+        let stream = TokioIo::new(WriteFirstStream::new(stream));
         let (sender, connection) =
-            http1::handshake(stream).await.map_err(|error| broken(&error))?;
+            http1::handshake(stream).await.map_err(|error| transport_reason(&error))?;
         // The task ends when the sender is dropped; errors surface through the pending request.
         drop(tokio::spawn(async move { drop(connection.await) }));
         Ok(sender)

@@ -8,8 +8,8 @@ use hyper::client::conn::http1::SendRequest;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::error::{ClientError, broken};
-use super::upload::Outgoing;
+use super::error::{ClientError, transport_reason};
+use super::upload::RequestBody;
 
 /// A response with a fully buffered body.
 #[derive(Debug)]
@@ -22,7 +22,7 @@ pub(crate) struct Response {
 impl Response {
     pub(super) async fn read(response: http::Response<Incoming>) -> Result<Self, String> {
         let (parts, body) = response.into_parts();
-        let body = body.collect().await.map_err(|error| broken(&error))?.to_bytes();
+        let body = body.collect().await.map_err(|error| transport_reason(&error))?.to_bytes();
         Ok(Self { status: parts.status.as_u16(), headers: parts.headers, body })
     }
 
@@ -32,15 +32,15 @@ impl Response {
 
     /// Fails unless the status is 200.
     pub(crate) fn ok(self) -> Result<Self, ClientError> {
-        if self.status == 200 { Ok(self) } else { Err(self.unexpected()) }
+        if self.status == 200 { Ok(self) } else { Err(self.status_error()) }
     }
 
     /// Maps a 404 to `None`. Any other status except 200 is an error.
-    pub(crate) fn found(self) -> Result<Option<Self>, ClientError> {
+    pub(crate) fn ok_or_not_found(self) -> Result<Option<Self>, ClientError> {
         if self.status == 404 { Ok(None) } else { self.ok().map(Some) }
     }
 
-    pub(super) fn unexpected(&self) -> ClientError {
+    pub(super) fn status_error(&self) -> ClientError {
         let body = String::from_utf8_lossy(&self.body).trim().to_owned();
         ClientError::Status { code: self.status, body }
     }
@@ -72,15 +72,18 @@ impl Response {
 }
 
 /// A streaming response body, read line by line.
-pub(crate) struct Lines {
+pub(crate) struct LineStream {
     body: Incoming,
     buffer: Vec<u8>,
     /// Holds the connection open.
-    _sender: SendRequest<Outgoing>,
+    _sender: SendRequest<RequestBody>,
 }
 
-impl Lines {
-    pub(super) fn new(response: http::Response<Incoming>, sender: SendRequest<Outgoing>) -> Self {
+impl LineStream {
+    pub(super) fn new(
+        response: http::Response<Incoming>,
+        sender: SendRequest<RequestBody>,
+    ) -> Self {
         Self { body: response.into_body(), buffer: Vec::new(), _sender: sender }
     }
 

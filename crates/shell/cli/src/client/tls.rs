@@ -20,31 +20,32 @@ pub(super) fn config(options: &TlsOptions) -> Result<ClientConfig, ClientError> 
     let builder = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .map_err(|error| ClientError::Tls(error.to_string()))?;
-    let builder = trust(builder, options)?;
+    let builder = configure_trust(builder, options)?;
     match (&options.client_cert, &options.client_key) {
         (None, None) => Ok(builder.with_no_client_auth()),
         (cert, key) => {
             let cert = cert.as_deref().unwrap_or_else(|| Path::new(""));
             let key = key.as_deref().unwrap_or_else(|| Path::new(""));
-            let chain = read(cert, "client certificate", OperatorChain::from_pem)?;
-            let identity = read(key, "client key", |pem| chain.with_key(pem))?;
+            let chain = load_pem(cert, "client certificate", OperatorChain::from_pem)?;
+            let identity = load_pem(key, "client key", |pem| chain.with_key(pem))?;
             Ok(builder.with_client_cert_resolver(identity.resolver()))
         }
     }
 }
 
 /// Reads and parses a PEM file. Errors name the file but never include its contents.
-fn read<T>(
+fn load_pem<T>(
     path: &Path,
     what: &'static str,
     parse: impl FnOnce(&[u8]) -> Result<T, OperatorError>,
 ) -> Result<T, ClientError> {
-    let refused = |reason| ClientError::TlsFile { what, path: path.display().to_string(), reason };
-    let pem = std::fs::read(path).map_err(|error| refused(reason(&error)))?;
-    parse(&pem).map_err(|error| refused(error.to_string()))
+    let file_error =
+        |reason| ClientError::TlsFile { what, path: path.display().to_string(), reason };
+    let pem = std::fs::read(path).map_err(|error| file_error(reason(&error)))?;
+    parse(&pem).map_err(|error| file_error(error.to_string()))
 }
 
-fn trust(
+fn configure_trust(
     builder: ConfigBuilder<ClientConfig, WantsVerifier>,
     options: &TlsOptions,
 ) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, ClientError> {

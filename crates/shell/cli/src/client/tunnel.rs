@@ -12,12 +12,12 @@ use super::options::ClientOptions;
 use crate::environment::Environment;
 
 /// Maximum length of the proxy's response to `CONNECT`, in bytes.
-const MAX_HEAD: usize = 8 * 1024;
+const MAX_RESPONSE_HEAD_BYTES: usize = 8 * 1024;
 
 impl ClientOptions {
     /// Honours `HTTPS_PROXY` and `NO_PROXY`. Loopback addresses are never proxied.
     #[must_use]
-    pub(crate) fn with_proxy_of(mut self, environment: &Environment) -> Self {
+    pub(crate) fn with_proxy_from_env(mut self, environment: &Environment) -> Self {
         let proxies = proxy::matcher(|name| environment.variable(name).map(str::to_owned));
         let target = self.address.base().parse::<Uri>().ok();
         let target = target.filter(|uri| uri.scheme_str() == Some("https"));
@@ -55,14 +55,18 @@ pub(super) async fn open(
     // Read byte by byte, because everything after the headers belongs to the tunnel.
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
-        if head.len() == MAX_HEAD {
-            return Err(format!("proxy: its response is longer than {MAX_HEAD} bytes"));
+        if head.len() == MAX_RESPONSE_HEAD_BYTES {
+            return Err(format!(
+                "proxy: its response is longer than {MAX_RESPONSE_HEAD_BYTES} bytes"
+            ));
         }
         head.push(stream.read_u8().await.map_err(failed)?);
     }
     match String::from_utf8_lossy(&head).split_whitespace().nth(1).unwrap_or_default() {
         "200" => Ok(()),
-        status => Err(format!("proxy: status {} for CONNECT {target}", model::shown(status))),
+        status => {
+            Err(format!("proxy: status {} for CONNECT {target}", model::sanitize_name(status)))
+        }
     }
 }
 
@@ -71,12 +75,12 @@ mod tests {
     use super::*;
 
     fn proxy_for(url: &str) -> Option<Intercept> {
-        let mut environment = Environment::of_process();
+        let mut environment = Environment::from_process();
         environment.variables =
             [("https_proxy", "http://u:p@127.0.0.1:1"), ("NO_PROXY", ".internal")]
                 .map(|(name, value)| (name.to_owned(), value.to_owned()))
                 .into();
-        ClientOptions::elsewhere(url).unwrap().with_proxy_of(&environment).proxy
+        ClientOptions::external(url).unwrap().with_proxy_from_env(&environment).proxy
     }
 
     /// The proxy is an in-memory pipe; nothing is dialed.
@@ -88,13 +92,13 @@ mod tests {
         let proxy = proxy_for("https://sts.example").unwrap();
         let refused = "proxy: status 407 for CONNECT sts.example:443".to_owned();
         for (status, expected) in [(200, Ok(())), (407, Err(refused))] {
-            let (mut ours, mut theirs) = tokio::io::duplex(MAX_HEAD);
-            theirs.write_all(format!("HTTP/1.1 {status} x\r\n\r\nT").as_bytes()).await.unwrap();
-            assert_eq!(open(&mut ours, &proxy, "sts.example", 443).await, expected);
-            assert_eq!(ours.read_u8().await.unwrap(), b'T');
-            drop(ours);
+            let (mut client_side, mut proxy_side) = tokio::io::duplex(MAX_RESPONSE_HEAD_BYTES);
+            proxy_side.write_all(format!("HTTP/1.1 {status} x\r\n\r\nT").as_bytes()).await.unwrap();
+            assert_eq!(open(&mut client_side, &proxy, "sts.example", 443).await, expected);
+            assert_eq!(client_side.read_u8().await.unwrap(), b'T');
+            drop(client_side);
             let mut request = String::new();
-            theirs.read_to_string(&mut request).await.unwrap();
+            proxy_side.read_to_string(&mut request).await.unwrap();
             assert!(request.starts_with("CONNECT sts.example:443 HTTP/1.1\r\n"), "{request}");
             assert!(request.contains("Proxy-Authorization: Basic dTpw\r\n"), "{request}");
         }

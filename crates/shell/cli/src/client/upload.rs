@@ -16,7 +16,7 @@ use crate::output::progress::Progress;
 /// Size of each file read, in bytes.
 const CHUNK_BYTES: u64 = 256 << 10;
 
-pub(super) type Outgoing = Either<Full<Bytes>, Upload>;
+pub(super) type RequestBody = Either<Full<Bytes>, Upload>;
 
 /// A file streamed as a request body. Reads block, which is harmless because a command runs nothing
 /// else concurrently.
@@ -26,7 +26,7 @@ pub(crate) struct Upload {
     pub(crate) remaining: Option<u64>,
     pub(crate) progress: Progress,
     /// Message that replaces the progress line once the upload is complete.
-    pub(crate) waiting: &'static str,
+    pub(crate) done_message: &'static str,
 }
 
 impl Body for Upload {
@@ -37,13 +37,13 @@ impl Body for Upload {
         mut self: Pin<&mut Self>,
         _: &mut Context<'_>,
     ) -> Poll<Option<io::Result<Frame<Bytes>>>> {
-        let wanted = self.remaining.map_or(CHUNK_BYTES, |remaining| remaining.min(CHUNK_BYTES));
-        let mut chunk = Vec::with_capacity(wanted as usize);
-        let length = (&self.file).take(wanted).read_to_end(&mut chunk)?;
+        let chunk_len = self.remaining.map_or(CHUNK_BYTES, |remaining| remaining.min(CHUNK_BYTES));
+        let mut chunk = Vec::with_capacity(chunk_len as usize);
+        let length = (&self.file).take(chunk_len).read_to_end(&mut chunk)?;
         self.remaining = self.remaining.map(|remaining| remaining - length as u64);
         self.progress.advance(length);
         if length == 0 || self.remaining == Some(0) {
-            self.progress.finish(self.waiting);
+            self.progress.finish(self.done_message);
         }
         Poll::Ready((length > 0).then(|| Ok(Frame::data(chunk.into()))))
     }

@@ -13,40 +13,40 @@ use std::{
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// A stream whose reads stay pending until something has been written.
-pub(super) struct AskingFirst<S> {
+pub(super) struct WriteFirstStream<S> {
     stream: S,
-    asked: bool,
-    reader: Option<Waker>,
+    has_written: bool,
+    read_waker: Option<Waker>,
 }
 
-impl<S> AskingFirst<S> {
+impl<S> WriteFirstStream<S> {
     pub(super) const fn new(stream: S) -> Self {
-        Self { stream, asked: false, reader: None }
+        Self { stream, has_written: false, read_waker: None }
     }
 
-    fn has_asked(&mut self) {
-        self.asked = true;
-        if let Some(reader) = self.reader.take() {
-            reader.wake();
+    fn mark_written(&mut self) {
+        self.has_written = true;
+        if let Some(read_waker) = self.read_waker.take() {
+            read_waker.wake();
         }
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for AskingFirst<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for WriteFirstStream<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        if !self.asked {
-            self.reader = Some(context.waker().clone());
+        if !self.has_written {
+            self.read_waker = Some(context.waker().clone());
             return Poll::Pending;
         }
         Pin::new(&mut self.stream).poll_read(context, buffer)
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for AskingFirst<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for WriteFirstStream<S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -55,16 +55,16 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for AskingFirst<S> {
         let written = match Pin::new(&mut self.stream).poll_write(context, bytes) {
             Poll::Pending => return Poll::Pending,
             // The agent closed the connection, but its response can still be read.
-            Poll::Ready(Err(error)) if is_end(&error) => Ok(bytes.len()),
+            Poll::Ready(Err(error)) if is_disconnect(&error) => Ok(bytes.len()),
             Poll::Ready(written) => written,
         };
-        self.has_asked();
+        self.mark_written();
         Poll::Ready(written)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         match Pin::new(&mut self.stream).poll_flush(context) {
-            Poll::Ready(Err(error)) if is_end(&error) => Poll::Ready(Ok(())),
+            Poll::Ready(Err(error)) if is_disconnect(&error) => Poll::Ready(Ok(())),
             flushed => flushed,
         }
     }
@@ -74,7 +74,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for AskingFirst<S> {
     }
 }
 
-fn is_end(error: &io::Error) -> bool {
+fn is_disconnect(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset)
 }
 
@@ -86,10 +86,10 @@ mod tests {
 
     #[tokio::test]
     async fn early_response_is_read_after_first_write() {
-        let (ours, mut agent) = duplex(64);
+        let (client_side, mut agent) = duplex(64);
         agent.write_all(b"429").await.unwrap();
         drop(agent);
-        let mut stream = AskingFirst::new(ours);
+        let mut stream = WriteFirstStream::new(client_side);
         let mut early = [0; 3];
         let read = std::future::poll_fn(|context| {
             Poll::Ready(Pin::new(&mut stream).poll_read(context, &mut ReadBuf::new(&mut early)))
@@ -97,8 +97,8 @@ mod tests {
         assert!(read.await.is_pending());
         // The write succeeds although the peer is gone, and the response is readable.
         stream.write_all(b"GET").await.unwrap();
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).await.unwrap();
-        assert_eq!(answer, "429");
+        let mut response = String::new();
+        stream.read_to_string(&mut response).await.unwrap();
+        assert_eq!(response, "429");
     }
 }

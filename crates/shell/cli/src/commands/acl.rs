@@ -39,9 +39,9 @@ pub(crate) use templated_policy::{
 pub(crate) use token::{TokenClone, TokenCreate, TokenRead};
 pub(crate) use token_update::TokenUpdate;
 
-use crate::help::Page;
+use crate::help::HelpPage;
 
-pub(crate) const GROUP: Page = Page {
+pub(crate) const GROUP: HelpPage = HelpPage {
     path: "acl",
     synopsis: "Manage ACL tokens, policies and roles",
     usage: &["<subcommand> [options] [args]"],
@@ -57,7 +57,7 @@ pub(crate) const GROUP: Page = Page {
 
 macro_rules! groups {
     ($($name:ident $path:literal $synopsis:literal $about:literal;)*) => {
-        $(pub(crate) const $name: Page = Page {
+        $(pub(crate) const $name: HelpPage = HelpPage {
             path: $path,
             synopsis: $synopsis,
             usage: &["<subcommand> [options] [args]"],

@@ -11,9 +11,9 @@ pub(crate) use services::Services;
 use std::collections::BTreeMap;
 
 use crate::client::Request;
-use crate::help::Page;
+use crate::help::HelpPage;
 
-pub(crate) const GROUP: Page = Page {
+pub(crate) const GROUP: HelpPage = HelpPage {
     path: "catalog",
     synopsis: "Query the catalog of datacenters, nodes and services",
     usage: &["<subcommand> [options] [args]"],
@@ -25,11 +25,11 @@ pub(crate) const GROUP: Page = Page {
     ],
 };
 
-const NODE_META: &str =
+const NODE_META_HELP: &str =
     "Filter by node metadata, as key=value. Can be repeated; a node must match all pairs.";
 
 /// Adds `-node-meta` filters to a request.
-fn with_meta<'a>(request: Request<'a>, meta: &BTreeMap<String, String>) -> Request<'a> {
+fn with_node_meta<'a>(request: Request<'a>, meta: &BTreeMap<String, String>) -> Request<'a> {
     meta.iter()
         .fold(request, |request, (key, value)| request.query("node-meta", format!("{key}:{value}")))
 }

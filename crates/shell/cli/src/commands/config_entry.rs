@@ -12,10 +12,10 @@ pub(crate) use list::List;
 pub(crate) use read::Read;
 pub(crate) use write::Write;
 
-use crate::help::Page;
+use crate::help::HelpPage;
 use crate::report::Failure;
 
-pub(crate) const GROUP: Page = Page {
+pub(crate) const GROUP: HelpPage = HelpPage {
     path: "config",
     synopsis: "Manage config entries",
     usage: &["<subcommand> [options] [args]"],

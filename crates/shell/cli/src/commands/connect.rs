@@ -9,9 +9,9 @@ pub(crate) use ca_get_config::CaGetConfig;
 pub(crate) use ca_set_config::CaSetConfig;
 pub(crate) use proxy::Proxy;
 
-use crate::help::Page;
+use crate::help::HelpPage;
 
-pub(crate) const GROUP: Page = Page {
+pub(crate) const GROUP: HelpPage = HelpPage {
     path: "connect",
     synopsis: "Run the built-in proxy and manage the service mesh CA",
     usage: &["<subcommand> [options] [args]"],
@@ -22,7 +22,7 @@ pub(crate) const GROUP: Page = Page {
     ],
 };
 
-pub(crate) const CA: Page = Page {
+pub(crate) const CA: HelpPage = HelpPage {
     path: "connect ca",
     synopsis: "Manage the service mesh certificate authority",
     usage: &["<subcommand> [options] [args]"],

@@ -17,22 +17,22 @@ use syntax::{duration::GoDuration, gotime};
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
 
 use crate::client::Client;
-use crate::client::flags::{ClientFlags, Groups};
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
-use crate::help::Page;
-use crate::report::{Doing, Failure, Report};
+use crate::help::HelpPage;
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, Subcommand};
 use crate::system::interrupt::Interrupt;
-use crate::verb::{Call, Verb};
 
 /// Targets that are captured once, as pairs of name and API path.
-const ONCE: [(&str, &str); 4] = [
+const STATIC_TARGETS: [(&str, &str); 4] = [
     ("agent", "/v1/agent/self"),
     ("host", "/v1/agent/host"),
     ("members", "/v1/agent/members"),
     ("peerings", "/v1/peering/doctor/"),
 ];
 /// Minimum time allowed for the first metrics request, even if `-duration` is shorter.
-const PATIENCE: Duration = Duration::from_secs(10);
+const FIRST_METRICS_TIMEOUT: Duration = Duration::from_secs(10);
 /// Targets that are captured for the whole duration.
 const METRICS: &str = "metrics";
 const LOGS: &str = "logs";
@@ -60,8 +60,8 @@ impl Default for Debug {
     }
 }
 
-impl Verb for Debug {
-    const PAGE: Page = Page {
+impl Subcommand for Debug {
+    const PAGE: HelpPage = HelpPage {
         path: "debug",
         synopsis: "Capture a debug archive",
         usage: &["[options]"],
@@ -76,7 +76,7 @@ impl Verb for Debug {
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::C);
+        self.http.bind(set, FlagGroups::CLIENT);
         set.list(
             &mut self.capture,
             "capture",
@@ -107,63 +107,70 @@ impl Verb for Debug {
         );
     }
 
-    async fn run(mut self, call: &mut Call<'_>) -> Result<Report, Failure> {
-        let invalid = "Capture validation failed";
-        self.check().doing(invalid)?;
-        let mut interrupt = Interrupt::listen().doing(invalid)?;
+    async fn run(mut self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
+        let context = "Capture validation failed";
+        self.validate_flags().context(context)?;
+        let mut interrupt = Interrupt::listen().context(context)?;
         let client = call.client(&self.http)?;
-        let own = interrupt.or(client.get("/v1/agent/self").fetch::<Value>()).await;
-        let own = own.ok_or_else(|| Failure::new("Interrupted before the agent responded"))?;
-        let own = own.doing(invalid)?;
+        let agent_self =
+            interrupt.run_until_interrupted(client.get("/v1/agent/self").fetch::<Value>()).await;
+        let agent_self =
+            agent_self.ok_or_else(|| Failure::new("Interrupted before the agent responded"))?;
+        let agent_self = agent_self.context(context)?;
         if self.captures(PROFILES)
-            && let Some(why) = profiles::refusal(&client).await
+            && let Some(reason) = profiles::unavailable_reason(&client).await
         {
-            self.capture.retain(|what| what != PROFILES);
-            call.say(&format!("[WARN] Unable to capture pprof. {why}"));
+            self.capture.retain(|target| target != PROFILES);
+            call.print_stderr(&format!("[WARN] Unable to capture pprof. {reason}"));
         }
         let name = match self.output.as_str() {
             "" => format!("consul-debug-{}", now().replace(':', "-")),
-            given => given.to_owned(),
+            output => output.to_owned(),
         };
-        let folder = Folder::create(call.environment.path(&name))
-            .doing(&format!("{invalid}: could not create output directory {name}"))?;
-        let version = own["Config"]["Version"].as_str().unwrap_or_default().to_owned();
-        let saved = if self.archive { format!("{name}.tar.gz") } else { name };
+        let dir = OutputDir::create(call.environment.path(&name))
+            .context(&format!("{context}: could not create output directory {name}"))?;
+        let version = agent_self["Config"]["Version"].as_str().unwrap_or_default().to_owned();
+        let output_path = if self.archive { format!("{name}.tar.gz") } else { name };
         let archive = match self.archive {
-            true => Some(folder.archive().doing(&format!("{invalid}: could not create {saved}"))?),
+            true => {
+                Some(dir.archive().context(&format!("{context}: could not create {output_path}"))?)
+            }
             false => None,
         };
         call.print(&Report::text("==> Starting debugger and capturing static information..."));
-        for (what, value) in [
+        for (target, value) in [
             ("Agent Version", version.as_str()),
             ("Interval", &self.interval.to_string()),
             ("Duration", &self.duration.to_string()),
-            ("Output", &saved),
+            ("Output", &output_path),
             ("Capture", &self.capture.join(", ")),
         ] {
-            call.print(&Report::text(format!("    {what:>14}: '{value}'")));
+            call.print(&Report::text(format!("    {target:>14}: '{value}'")));
         }
         // An interrupt ends the capture early but still saves what was collected.
-        let capture = Box::pin(self.capture(call, &client, &folder));
-        interrupt.or(capture).await.transpose()?;
+        let capture = Box::pin(self.capture(call, &client, &dir));
+        interrupt.run_until_interrupted(capture).await.transpose()?;
         let index = json!({
             "Version": 1, "AgentVersion": version, "Interval": self.interval.to_string(),
             "Duration": self.duration.to_string(), "Targets": self.capture,
         });
-        folder.write("index", &index).doing("Error creating index document")?;
+        dir.write("index", &index).context("Error creating index document")?;
         if let Some(archive) = archive {
-            folder.pack(archive).doing("Archive creation failed")?;
+            dir.pack(archive).context("Archive creation failed")?;
         }
-        Ok(Report::text(format!("    Saved debug archive: {saved}")))
+        Ok(Report::text(format!("    Saved debug archive: {output_path}")))
     }
 }
 
 impl Debug {
     /// Validates the flags, and selects all targets if none was given.
-    fn check(&mut self) -> Result<(), String> {
-        let known: Vec<&str> =
-            ONCE.iter().map(|(what, _)| *what).chain([METRICS, LOGS, PROFILES]).collect();
-        if let Some(other) = self.capture.iter().find(|what| !known.contains(&what.as_str())) {
+    fn validate_flags(&mut self) -> Result<(), String> {
+        let known: Vec<&str> = STATIC_TARGETS
+            .iter()
+            .map(|(target, _)| *target)
+            .chain([METRICS, LOGS, PROFILES])
+            .collect();
+        if let Some(other) = self.capture.iter().find(|target| !known.contains(&target.as_str())) {
             return Err(format!("target not found: {other}; there are {}", known.join(", ")));
         }
         if self.capture.is_empty() {
@@ -175,81 +182,82 @@ impl Debug {
         Ok(())
     }
 
-    fn captures(&self, what: &str) -> bool {
-        self.capture.iter().any(|one| one == what)
+    fn captures(&self, target: &str) -> bool {
+        self.capture.iter().any(|selected| selected == target)
     }
 
     /// Writes the selected targets into the directory.
     async fn capture(
         &self,
-        call: &mut Call<'_>,
+        call: &mut Invocation<'_>,
         client: &Client,
-        folder: &Folder,
+        dir: &OutputDir,
     ) -> Result<(), Failure> {
-        for (what, path) in ONCE.into_iter().filter(|(what, _)| self.captures(what)) {
+        for (target, path) in STATIC_TARGETS.into_iter().filter(|(target, _)| self.captures(target))
+        {
             // Continue after a failure: it may be the very fault under investigation.
             match client.get(path).fetch::<Value>().await {
-                Ok(answer) => folder.write(what, &answer).doing("Static capture failed")?,
-                Err(error) => call.say(&format!("==> Static capture failed: {error}")),
+                Ok(response) => dir.write(target, &response).context("Static capture failed")?,
+                Err(error) => call.print_stderr(&format!("==> Static capture failed: {error}")),
             }
         }
-        let span = self.duration.to_std().unwrap_or(Duration::ZERO);
-        let end = Instant::now() + span;
+        let duration = self.duration.to_std().unwrap_or(Duration::ZERO);
+        let end = Instant::now() + duration;
         let profiles = async {
-            let every = self.interval.to_std().unwrap_or(Duration::MAX);
+            let period = self.interval.to_std().unwrap_or(Duration::MAX);
             match self.captures(PROFILES) {
-                true => profiles::follow(client, folder, every, span).await,
+                true => profiles::capture(client, dir, period, duration).await,
                 false => Ok(()),
             }
         };
-        let metrics = self.follow_metrics(client, folder, end);
+        let metrics = self.capture_metrics(client, dir, end);
         let (metrics, log, profiles) =
-            tokio::join!(metrics, self.follow_log(client, folder, end), profiles);
+            tokio::join!(metrics, self.capture_log(client, dir, end), profiles);
         for failure in [metrics, log, profiles].into_iter().filter_map(Result::err) {
-            call.say(&format!("==> Error encountered during collection: {failure}"));
+            call.print_stderr(&format!("==> Error encountered during collection: {failure}"));
         }
         Ok(())
     }
 
     /// Writes a metrics sample immediately, then one per interval until `end`.
-    async fn follow_metrics(
+    async fn capture_metrics(
         &self,
         client: &Client,
-        folder: &Folder,
+        dir: &OutputDir,
         end: Instant,
     ) -> Result<(), String> {
         if !self.captures(METRICS) {
             return Ok(());
         }
-        let mut file = folder.file("metrics.json").map_err(|error| error.to_string())?;
+        let mut file = dir.file("metrics.json").map_err(|error| error.to_string())?;
         let mut ticks = interval(self.interval.to_std().unwrap_or(Duration::MAX));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         ticks.tick().await;
-        let mut limit = end.max(Instant::now() + PATIENCE);
+        let mut deadline = end.max(Instant::now() + FIRST_METRICS_TIMEOUT);
         loop {
-            let look = client.get("/v1/agent/metrics").fetch::<Value>();
-            let Ok(now) = timeout_at(limit, look).await else { return Ok(()) };
-            let now = now.map_err(|error| error.to_string())?;
-            writeln!(file, "{now}").map_err(|error| error.to_string())?;
+            let request = client.get("/v1/agent/metrics").fetch::<Value>();
+            let Ok(sample) = timeout_at(deadline, request).await else { return Ok(()) };
+            let sample = sample.map_err(|error| error.to_string())?;
+            writeln!(file, "{sample}").map_err(|error| error.to_string())?;
             // `timeout_at` succeeds for a tick that is already due, so check the deadline too.
             if timeout_at(end, ticks.tick()).await.is_err() || Instant::now() >= end {
                 return Ok(());
             }
-            limit = end;
+            deadline = end;
         }
     }
 
     /// Streams the agent's log to a file until `end`.
-    async fn follow_log(
+    async fn capture_log(
         &self,
         client: &Client,
-        folder: &Folder,
+        dir: &OutputDir,
         end: Instant,
     ) -> Result<(), String> {
         if !self.captures(LOGS) {
             return Ok(());
         }
-        let mut file = folder.file("consul.log").map_err(|error| error.to_string())?;
+        let mut file = dir.file("consul.log").map_err(|error| error.to_string())?;
         let follow = async {
             let request = client.get("/v1/agent/monitor").query("loglevel", "DEBUG");
             let mut lines = request.send_lines().await.map_err(|error| error.to_string())?;
@@ -267,14 +275,14 @@ impl Debug {
 
 /// Returns the current time in RFC 3339, with second precision.
 fn now() -> String {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    gotime::format_rfc3339(i64::try_from(since.as_secs()).unwrap_or_default() * 1_000_000_000)
+    let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    gotime::format_rfc3339(i64::try_from(since_epoch.as_secs()).unwrap_or_default() * 1_000_000_000)
 }
 
 /// The output directory, readable only by its owner.
-struct Folder(PathBuf);
+struct OutputDir(PathBuf);
 
-impl Folder {
+impl OutputDir {
     fn create(path: PathBuf) -> io::Result<Self> {
         DirBuilder::new().mode(0o700).create(&path)?;
         Ok(Self(path))
@@ -285,7 +293,7 @@ impl Folder {
     }
 
     /// Creates a subdirectory.
-    fn below(&self, name: &str) -> io::Result<Self> {
+    fn subdir(&self, name: &str) -> io::Result<Self> {
         Self::create(self.0.join(name))
     }
 

@@ -2,28 +2,28 @@
 
 use serde::Deserialize;
 
-use crate::client::flags::{ClientFlags, Groups};
-use crate::flags::filters::Filters;
+use crate::client::flags::{ClientFlags, FlagGroups};
+use crate::flags::filters::EventFilters;
 use crate::goflag::FlagSet;
-use crate::help::Page;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Arguments, Call, Verb, page_of};
+use crate::help::HelpPage;
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, PositionalArgs, Subcommand, help_page};
 
 #[derive(Default)]
 pub(crate) struct Event {
     http: ClientFlags,
     name: String,
-    filters: Filters,
+    filters: EventFilters,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "UPPERCASE")]
-struct Fired {
+struct FiredEvent {
     id: String,
 }
 
-impl Verb for Event {
-    const PAGE: Page = Page {
+impl Subcommand for Event {
+    const PAGE: HelpPage = HelpPage {
         path: "event",
         synopsis: "Fire a user event",
         usage: &["-name NAME [options] [PAYLOAD]"],
@@ -34,24 +34,25 @@ impl Verb for Event {
             "$ consul event -name=deploy -service=web 1.2.3",
         ],
     };
-    const ARGUMENTS: Arguments = Arguments::Taken;
+    const ARGUMENTS: PositionalArgs = PositionalArgs::Accepted;
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::C);
+        self.http.bind(set, FlagGroups::CLIENT);
         set.string(&mut self.name, "name", "(Required) Name of the event.");
         self.filters.bind(set);
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
-        let with_page = |text: &str| Err(Failure::new(format!("{text}\n\n{}", page_of::<Self>())));
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
+        let usage_error =
+            |text: &str| Err(Failure::new(format!("{text}\n\n{}", help_page::<Self>())));
         if self.name.is_empty() {
-            return with_page("Event name must be specified");
+            return usage_error("Event name must be specified");
         }
-        self.filters.check()?;
+        self.filters.validate()?;
         let payload = match call.args.as_slice() {
             [] => None,
             [payload] => Some(payload.clone().into_bytes()),
-            _ => return with_page("Too many command line arguments."),
+            _ => return usage_error("Too many command line arguments."),
         };
         let client = call.client(&self.http)?;
         let request = client.put(&format!("/v1/event/fire/{}", self.name));
@@ -60,7 +61,7 @@ impl Verb for Event {
             Some(payload) => request.bytes(payload),
             None => request,
         };
-        let fired: Fired = request.fetch().await.doing("Error firing event")?;
+        let fired: FiredEvent = request.fetch().await.context("Error firing event")?;
         Ok(Report::text(format!("Event ID: {}", fired.id)))
     }
 }

@@ -8,25 +8,25 @@ use serde_json::{Map, Value, json};
 use syntax::duration::GoDuration;
 use tokio::time::sleep;
 
-use self::results::{Results, Summary};
+use self::results::{JobResults, Summary};
 
-use crate::client::flags::{ClientFlags, Groups};
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::client::{Client, ClientError};
 use crate::commands::lock::Session;
-use crate::flags::filters::Filters;
+use crate::flags::filters::EventFilters;
 use crate::goflag::FlagSet;
-use crate::help::Page;
+use crate::help::HelpPage;
 use crate::input;
-use crate::report::{Doing, Failure, Report};
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, PositionalArgs, Subcommand, help_page};
 use crate::system::interrupt::Interrupt;
-use crate::verb::{Arguments, Call, Verb, page_of};
 
-const NO_AGENT: &str = "No agent acknowledged the job. Remote exec is disabled by default: an agent \
+const NO_AGENT_HINT: &str = "No agent acknowledged the job. Remote exec is disabled by default: an agent \
     runs jobs only with disable_remote_exec = false, and only if it matches -node, -service and -tag.";
 
 pub(crate) struct Exec {
     http: ClientFlags,
-    filters: Filters,
+    filters: EventFilters,
     prefix: String,
     shell: bool,
     wait: GoDuration,
@@ -38,7 +38,7 @@ impl Default for Exec {
     fn default() -> Self {
         Self {
             http: ClientFlags::default(),
-            filters: Filters::default(),
+            filters: EventFilters::default(),
             prefix: "_rexec".to_owned(),
             shell: true,
             wait: GoDuration::from_secs(2),
@@ -48,8 +48,8 @@ impl Default for Exec {
     }
 }
 
-impl Verb for Exec {
-    const PAGE: Page = Page {
+impl Subcommand for Exec {
+    const PAGE: HelpPage = HelpPage {
         path: "exec",
         synopsis: "Run a command on multiple nodes",
         usage: &["[options] COMMAND...", "[options] -"],
@@ -60,10 +60,10 @@ impl Verb for Exec {
             "$ consul exec -service=web uptime",
         ],
     };
-    const ARGUMENTS: Arguments = Arguments::Taken;
+    const ARGUMENTS: PositionalArgs = PositionalArgs::Accepted;
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CS);
+        self.http.bind(set, FlagGroups::SERVER);
         self.filters.bind(set);
         set.string(
             &mut self.prefix,
@@ -80,95 +80,97 @@ impl Verb for Exec {
         set.switch(&mut self.verbose, "verbose", "Print progress messages.");
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let job = self.job(call)?;
-        self.filters.check()?;
-        let mut interrupt = Interrupt::listen().doing("Error waiting for signals")?;
+        self.filters.validate()?;
+        let mut interrupt = Interrupt::listen().context("Error waiting for signals")?;
         let client = call.client(&ClientFlags { stale: false, ..self.http.clone() })?;
-        let begun = interrupt.or(Session::begin(&client, "Remote Exec", "delete")).await;
-        let Some(session) = begun else { return Ok(Report::silent().exit(1)) };
-        let session = session.doing("Failed to create session")?;
-        self.tell(call, &format!("Created remote execution session: {}", session.id));
-        let place = format!("{}/{}", self.prefix.trim_matches('/'), session.id);
+        let created = interrupt
+            .run_until_interrupted(Session::create(&client, "Remote Exec", "delete"))
+            .await;
+        let Some(session) = created else { return Ok(Report::silent().exit(1)) };
+        let session = session.context("Failed to create session")?;
+        self.print_verbose(call, &format!("Created remote execution session: {}", session.id));
+        let job_prefix = format!("{}/{}", self.prefix.trim_matches('/'), session.id);
         let outcome = tokio::select! {
             biased;
             () = interrupt.wait() => Ok(Report::silent().exit(1)),
-            outcome = self.carry_out(call, &client, &session, &place, job) => outcome,
-            () = session.keep(&client) => Err(Failure::new("the session has ended")),
+            outcome = self.run_job(call, &client, &session, &job_prefix, job) => outcome,
+            () = session.renew_until_lost(&client) => Err(Failure::new("the session has ended")),
         };
         // Destroy the session first, so that no agent can write after the keys are deleted.
-        session.end(&client).await;
+        session.destroy(&client).await;
         // The session's locked keys are already gone; this removes the rest.
-        drop(client.delete(&format!("/v1/kv/{place}")).query("recurse", "").send().await);
+        drop(client.delete(&format!("/v1/kv/{job_prefix}")).query("recurse", "").send().await);
         outcome
     }
 }
 
 impl Exec {
     /// Builds the job specification for the agents.
-    fn job(&self, call: &mut Call<'_>) -> Result<Vec<u8>, Failure> {
+    fn job(&self, call: &mut Invocation<'_>) -> Result<Vec<u8>, Failure> {
         let mut job = Map::new();
-        let words = std::mem::take(&mut call.args);
-        let missing = match words.as_slice() {
-            [only] if only == "-" => {
+        let args = std::mem::take(&mut call.args);
+        let missing = match args.as_slice() {
+            [arg] if arg == "-" => {
                 if !self.shell {
                     let text = "Cannot configure -shell=false when reading from stdin";
                     return Err(Failure::new(text));
                 }
-                let script = input::stdin(call.environment).doing("Failed to read stdin")?;
+                let script = input::stdin(call.environment).context("Failed to read stdin")?;
                 job.insert("Script".to_owned(), STANDARD.encode(&script).into());
                 script.is_empty()
             }
-            words if self.shell => {
-                let command = words.join(" ");
+            args if self.shell => {
+                let command = args.join(" ");
                 job.insert("Command".to_owned(), command.as_str().into());
                 command.is_empty()
             }
-            words => {
-                job.insert("Args".to_owned(), words.into());
-                words.is_empty()
+            args => {
+                job.insert("Args".to_owned(), args.into());
+                args.is_empty()
             }
         };
         if missing {
-            let page = page_of::<Self>();
+            let page = help_page::<Self>();
             return Err(Failure::new(format!("Must specify a command to execute\n\n{page}")));
         }
         job.insert("Wait".to_owned(), self.wait.0.into());
         Ok(Value::Object(job).to_string().into_bytes())
     }
 
-    fn tell(&self, call: &mut Call<'_>, what: &str) {
+    fn print_verbose(&self, call: &mut Invocation<'_>, message: &str) {
         if self.verbose {
-            call.print(&Report::text(what));
+            call.print(&Report::text(message));
         }
     }
 
-    async fn carry_out(
+    async fn run_job(
         &self,
-        call: &mut Call<'_>,
+        call: &mut Invocation<'_>,
         client: &Client,
         session: &Session,
-        place: &str,
+        job_prefix: &str,
         job: Vec<u8>,
     ) -> Result<Report, Failure> {
-        let key = format!("/v1/kv/{place}/job");
+        let key = format!("/v1/kv/{job_prefix}/job");
         let put = client.put(&key).query("acquire", session.id.as_str()).bytes(job);
         let written: Result<bool, ClientError> = put.fetch().await;
-        if !written.doing("Failed to create job file")? {
-            let text = format!("Failed to create job file: failed to acquire key {place}/job");
+        if !written.context("Failed to create job file")? {
+            let text = format!("Failed to create job file: failed to acquire key {job_prefix}/job");
             return Err(Failure::new(text));
         }
-        self.tell(call, "Uploaded remote execution spec");
+        self.print_verbose(call, "Uploaded remote execution spec");
         sleep(self.wait_for_replication.to_std().unwrap_or_default()).await;
-        let asked = json!({"Prefix": self.prefix, "Session": session.id});
-        let fire = self.filters.apply(client.put("/v1/event/fire/_rexec")).json(&asked);
-        let event: Value = fire.fetch().await.doing("Failed to fire event")?;
+        let payload = json!({"Prefix": self.prefix, "Session": session.id});
+        let fire = self.filters.apply(client.put("/v1/event/fire/_rexec")).json(&payload);
+        let event: Value = fire.fetch().await.context("Failed to fire event")?;
         let id = event["ID"].as_str().unwrap_or_default();
-        self.tell(call, &format!("Fired remote execution event: {id}"));
+        self.print_verbose(call, &format!("Fired remote execution event: {id}"));
         let wait = self.wait.to_std().unwrap_or_default();
-        let mut results = Results::new(client, place, wait);
-        while let Some(found) = results.next().await.doing("Failed to read results")? {
-            let lines = found.lines(self.verbose);
+        let mut results = JobResults::new(client, job_prefix, wait);
+        while let Some(update) = results.next().await.context("Failed to read results")? {
+            let lines = update.lines(self.verbose);
             if !lines.is_empty() {
                 call.print(&Report::raw_lines(lines));
             }
@@ -176,7 +178,7 @@ impl Exec {
         let Summary { acknowledged, completed, has_failed } = results.summary();
         let report =
             Report::text(format!("{completed} / {acknowledged} node(s) completed / acknowledged"));
-        let report = if acknowledged == 0 { report.remark(NO_AGENT) } else { report };
+        let report = if acknowledged == 0 { report.notice(NO_AGENT_HINT) } else { report };
         Ok(if has_failed { report.exit(2) } else { report })
     }
 }

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 
-use crate::client::flags::{ClientFlags, Groups};
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
-use crate::help::Page;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Call, Verb};
+use crate::help::HelpPage;
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, Subcommand};
 
 #[derive(Default)]
 pub(crate) struct Info {
@@ -18,12 +18,12 @@ pub(crate) struct Info {
 /// The `Stats` of `/v1/agent/self`, keyed by section and then by name.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Own {
+struct AgentSelf {
     stats: BTreeMap<String, BTreeMap<String, String>>,
 }
 
-impl Verb for Info {
-    const PAGE: Page = Page {
+impl Subcommand for Info {
+    const PAGE: HelpPage = HelpPage {
         path: "info",
         synopsis: "Show agent statistics for troubleshooting",
         usage: &["[options]"],
@@ -32,14 +32,15 @@ impl Verb for Info {
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::C);
+        self.http.bind(set, FlagGroups::CLIENT);
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let client = call.client(&self.http)?;
-        let answer = client.get("/v1/agent/self").send_ok().await;
-        let own: Own = answer.and_then(|answer| answer.json()).doing("Error querying agent")?;
-        let lines = own.stats.into_iter().flat_map(|(section, values)| {
+        let response = client.get("/v1/agent/self").send_ok().await;
+        let agent_self: AgentSelf =
+            response.and_then(|response| response.json()).context("Error querying agent")?;
+        let lines = agent_self.stats.into_iter().flat_map(|(section, values)| {
             let values = values.into_iter().map(|(name, value)| format!("\t{name} = {value}"));
             std::iter::once(format!("{section}:")).chain(values)
         });

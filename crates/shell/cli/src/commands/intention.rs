@@ -17,9 +17,9 @@ pub(crate) use get::Get;
 pub(crate) use list::List;
 pub(crate) use matching::Match;
 
-use crate::help::Page;
+use crate::help::HelpPage;
 
-pub(crate) const GROUP: Page = Page {
+pub(crate) const GROUP: HelpPage = HelpPage {
     path: "intention",
     synopsis: "Manage service mesh intentions",
     usage: &["<subcommand> [options] [args]"],

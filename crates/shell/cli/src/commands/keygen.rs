@@ -4,18 +4,18 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
 use crate::goflag::FlagSet;
-use crate::help::Page;
+use crate::help::HelpPage;
 use crate::report::{Failure, Report};
-use crate::verb::{Call, Verb};
+use crate::subcommand::{Invocation, Subcommand};
 
 /// Length of a gossip key, in bytes.
-const LENGTH: usize = 32;
+const KEY_LEN: usize = 32;
 
 #[derive(Default)]
 pub(crate) struct Keygen;
 
-impl Verb for Keygen {
-    const PAGE: Page = Page {
+impl Subcommand for Keygen {
+    const PAGE: HelpPage = HelpPage {
         path: "keygen",
         synopsis: "Generate a gossip encryption key",
         usage: &[""],
@@ -27,7 +27,7 @@ impl Verb for Keygen {
 
     fn flags<'a>(&'a mut self, _: &mut FlagSet<'a>) {}
 
-    async fn run(self, _: &mut Call<'_>) -> Result<Report, Failure> {
-        Ok(Report::text(STANDARD.encode(rand::random::<[u8; LENGTH]>())))
+    async fn run(self, _: &mut Invocation<'_>) -> Result<Report, Failure> {
+        Ok(Report::text(STANDARD.encode(rand::random::<[u8; KEY_LEN]>())))
     }
 }

@@ -6,19 +6,19 @@ use serde::Deserialize;
 use serde_json::json;
 
 use crate::client::Client;
-use crate::client::flags::{ClientFlags, Groups};
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
-use crate::help::Page;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Call, Verb, page_of};
+use crate::help::HelpPage;
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, Subcommand, help_page};
 
-const PATH: &str = "/v1/operator/keyring";
+const KEYRING_PATH: &str = "/v1/operator/keyring";
 
 #[derive(Default)]
 pub(crate) struct Keyring {
     http: ClientFlags,
     install: String,
-    put_to_use: String,
+    use_key: String,
     remove: String,
     list: bool,
     list_primary: bool,
@@ -29,7 +29,7 @@ pub(crate) struct Keyring {
 /// The keyring of one gossip pool.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Pool {
+struct PoolKeyring {
     #[serde(rename = "WAN", default)]
     is_wan: bool,
     #[serde(default)]
@@ -44,8 +44,8 @@ struct Pool {
     num_nodes: u64,
 }
 
-impl Verb for Keyring {
-    const PAGE: Page = Page {
+impl Subcommand for Keyring {
+    const PAGE: HelpPage = HelpPage {
         path: "keyring",
         synopsis: "Manage gossip encryption keys",
         usage: &["-list | -install KEY | -use KEY | -remove KEY"],
@@ -57,10 +57,10 @@ impl Verb for Keyring {
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::C);
+        self.http.bind(set, FlagGroups::CLIENT);
         set.string(&mut self.install, "install", "Install this key on all agents.");
         set.string(
-            &mut self.put_to_use,
+            &mut self.use_key,
             "use",
             "Make this installed key the primary key, which encrypts outgoing messages.",
         );
@@ -83,13 +83,13 @@ impl Verb for Keyring {
         set.switch(&mut self.local_only, "local-only", local);
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
-        let texts = [&self.install, &self.put_to_use, &self.remove];
-        let actions = texts.iter().filter(|text| !text.is_empty()).count()
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
+        let key_args = [&self.install, &self.use_key, &self.remove];
+        let actions = key_args.iter().filter(|text| !text.is_empty()).count()
             + usize::from(self.list)
             + usize::from(self.list_primary);
         match actions {
-            0 => return Err(Failure::new(page_of::<Self>())),
+            0 => return Err(Failure::new(help_page::<Self>())),
             1 => {}
             _ => return Err(Failure::new("Only a single action is allowed")),
         }
@@ -105,40 +105,40 @@ impl Verb for Keyring {
         if self.list || self.list_primary {
             return self.show(call, &client).await;
         }
-        let (doing, method, key) = if !self.install.is_empty() {
+        let (progress, method, key) = if !self.install.is_empty() {
             ("Installing new gossip encryption key...", "POST", &self.install)
-        } else if !self.put_to_use.is_empty() {
-            ("Changing primary gossip encryption key...", "PUT", &self.put_to_use)
+        } else if !self.use_key.is_empty() {
+            ("Changing primary gossip encryption key...", "PUT", &self.use_key)
         } else {
             ("Removing gossip encryption key...", "DELETE", &self.remove)
         };
-        call.print(&Report::text(format!("==> {doing}")));
+        call.print(&Report::text(format!("==> {progress}")));
         let request = match method {
-            "POST" => client.post(PATH),
-            "PUT" => client.put(PATH),
-            _ => client.delete(PATH),
+            "POST" => client.post(KEYRING_PATH),
+            "PUT" => client.put(KEYRING_PATH),
+            _ => client.delete(KEYRING_PATH),
         };
         let relays = Some(self.relay_factor).filter(|relays| *relays > 0);
         let relays = relays.map(|relays| relays.to_string()).unwrap_or_default();
         let request = request.query_opt("relay-factor", &relays).json(&json!({"Key": key}));
-        request.send_ok().await.doing("error")?;
+        request.send_ok().await.context("error")?;
         Ok(Report::silent())
     }
 }
 
 impl Keyring {
-    async fn show(&self, call: &mut Call<'_>, client: &Client) -> Result<Report, Failure> {
-        let which = if self.list { "" } else { "primary " };
-        call.print(&Report::text(format!("==> Gathering installed {which}encryption keys...")));
-        let request = client.get(PATH);
+    async fn show(&self, call: &mut Invocation<'_>, client: &Client) -> Result<Report, Failure> {
+        let qualifier = if self.list { "" } else { "primary " };
+        call.print(&Report::text(format!("==> Gathering installed {qualifier}encryption keys...")));
+        let request = client.get(KEYRING_PATH);
         let request = if self.local_only { request.query("local-only", "true") } else { request };
-        let pools: Vec<Pool> = request.fetch().await.doing("error")?;
+        let pools: Vec<PoolKeyring> = request.fetch().await.context("error")?;
         Ok(Report::blocks(pools.iter().map(|pool| pool.text(self.list))))
     }
 }
 
-impl Pool {
-    fn text(&self, all: bool) -> String {
+impl PoolKeyring {
+    fn text(&self, all_keys: bool) -> String {
         let mut lines = vec![String::new()];
         lines.push(match self.is_wan {
             true => "WAN:".to_owned(),
@@ -146,7 +146,7 @@ impl Pool {
         });
         let messages = self.messages.iter().flatten();
         lines.extend(messages.map(|(node, message)| format!("  ===> {node}: {message}")));
-        let keys = if all { &self.keys } else { &self.primary_keys };
+        let keys = if all_keys { &self.keys } else { &self.primary_keys };
         let keys = keys.iter().flatten();
         lines.extend(keys.map(|(key, count)| format!("  {key} [{count}/{}]", self.num_nodes)));
         lines.join("\n")

@@ -15,11 +15,11 @@ pub(crate) use put::Put;
 
 use base64::{DecodeError, Engine as _, engine::general_purpose::STANDARD};
 
-use crate::help::Page;
+use crate::help::HelpPage;
 use crate::report::Failure;
-use crate::verb::Call;
+use crate::subcommand::Invocation;
 
-pub(crate) const GROUP: Page = Page {
+pub(crate) const GROUP: HelpPage = HelpPage {
     path: "kv",
     synopsis: "Read and write the key/value store",
     usage: &["<subcommand> [options] [args]"],
@@ -33,17 +33,17 @@ pub(crate) const GROUP: Page = Page {
 };
 
 /// Returns the single key or prefix argument, or `""` if there is none.
-fn key(call: &Call<'_>) -> Result<String, Failure> {
+fn key(call: &Invocation<'_>) -> Result<String, Failure> {
     match call.args.as_slice() {
         [] => Ok(String::new()),
-        [key] => Ok(typed(key).to_owned()),
+        [key] => Ok(strip_leading_slash(key).to_owned()),
         more => Err(Failure::new(format!("Too many arguments (expected 1, got {})", more.len()))),
     }
 }
 
 /// Strips one leading `/`. A key that really starts with a slash is written with two.
-fn typed(word: &str) -> &str {
-    word.strip_prefix('/').unwrap_or(word)
+fn strip_leading_slash(arg: &str) -> &str {
+    arg.strip_prefix('/').unwrap_or(arg)
 }
 
 /// Returns the API path of `key`.
@@ -52,6 +52,6 @@ fn path(key: &str) -> String {
 }
 
 /// Decodes base64, ignoring line breaks.
-fn unpacked(base64: &str) -> Result<Vec<u8>, DecodeError> {
+fn decode_base64(base64: &str) -> Result<Vec<u8>, DecodeError> {
     STANDARD.decode(base64.replace(['\r', '\n'], ""))
 }

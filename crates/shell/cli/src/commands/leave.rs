@@ -1,18 +1,18 @@
 //! `consul leave`.
 
-use crate::client::flags::{ClientFlags, Groups};
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
-use crate::help::Page;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Arguments, Call, Verb, page_of};
+use crate::help::HelpPage;
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, PositionalArgs, Subcommand, help_page};
 
 #[derive(Default)]
 pub(crate) struct Leave {
     http: ClientFlags,
 }
 
-impl Verb for Leave {
-    const PAGE: Page = Page {
+impl Subcommand for Leave {
+    const PAGE: HelpPage = HelpPage {
         path: "leave",
         synopsis: "Gracefully leave the cluster and stop the agent",
         usage: &["[options]"],
@@ -21,20 +21,20 @@ impl Verb for Leave {
              it as left rather than failed.",
         ],
     };
-    const ARGUMENTS: Arguments = Arguments::Taken;
+    const ARGUMENTS: PositionalArgs = PositionalArgs::Accepted;
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::C);
+        self.http.bind(set, FlagGroups::CLIENT);
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         if !call.args.is_empty() {
             // A stray argument may be meant as a node name; fail rather than stop the wrong agent.
             let text = format!("Error found unexpected args: [{}]", call.args.join(" "));
-            return Ok(Report::text(page_of::<Self>().trim_end()).remark(text).exit(1));
+            return Ok(Report::text(help_page::<Self>().trim_end()).notice(text).exit(1));
         }
         let client = call.client(&self.http)?;
-        client.put("/v1/agent/leave").send_ok().await.doing("Error leaving")?;
+        client.put("/v1/agent/leave").send_ok().await.context("Error leaving")?;
         Ok(Report::text("Graceful leave complete"))
     }
 }

@@ -21,39 +21,39 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
 use self::child::{Child, Outcome};
-use self::contention::{Contest, lost};
+use self::contention::{DistributedLock, wait_until_lost};
 use self::mutex::Mutex;
 use self::semaphore::Semaphore;
 pub(crate) use self::session::Session;
 pub use self::supervisor::{SUPERVISOR, supervise};
 
 use crate::client::Client;
-use crate::client::flags::{ClientFlags, Groups};
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
-use crate::help::Page;
-use crate::report::{Doing, Failure, Report};
+use crate::help::HelpPage;
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 use crate::system::interrupt::Interrupt;
-use crate::verb::{Arguments, Call, Verb};
 
 /// Exit code with `-child-exit-code` if the child fails.
 const CHILD_FAILED: u8 = 2;
 /// Timeout for releasing the lock. If it expires, the lock is freed when the session ends.
-const PARTING: Duration = Duration::from_secs(5);
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Consul's message for an acquisition that was interrupted or timed out.
-const GIVEN_UP: &str = "Shutdown triggered or timeout during lock acquisition";
+const ACQUISITION_ABORTED: &str = "Shutdown triggered or timeout during lock acquisition";
 const LOCK_LOST: &str = "The lock was lost while the child was running; it may not have finished";
 
 pub(crate) struct Lock {
     http: ClientFlags,
     child_exit_code: bool,
-    holders: i64,
+    max_holders: i64,
     monitor_retry: i64,
     name: String,
     pass_stdin: bool,
     shell: bool,
     timeout: GoDuration,
     /// `-try`, the deprecated alias of `-timeout`.
-    attempt: GoDuration,
+    legacy_timeout: GoDuration,
     verbose: bool,
 }
 
@@ -62,20 +62,20 @@ impl Default for Lock {
         Self {
             http: ClientFlags::default(),
             child_exit_code: false,
-            holders: 1,
+            max_holders: 1,
             monitor_retry: 3,
             name: String::new(),
             pass_stdin: false,
             shell: true,
             timeout: GoDuration::ZERO,
-            attempt: GoDuration::ZERO,
+            legacy_timeout: GoDuration::ZERO,
             verbose: false,
         }
     }
 }
 
-impl Verb for Lock {
-    const PAGE: Page = Page {
+impl Subcommand for Lock {
+    const PAGE: HelpPage = HelpPage {
         path: "lock",
         synopsis: "Run a command while holding a lock",
         usage: &["[options] PREFIX child..."],
@@ -87,16 +87,16 @@ impl Verb for Lock {
             "$ consul lock jobs/backup ./backup.sh",
         ],
     };
-    const ARGUMENTS: Arguments = Arguments::Taken;
+    const ARGUMENTS: PositionalArgs = PositionalArgs::Accepted;
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CS);
+        self.http.bind(set, FlagGroups::SERVER);
         set.switch(
             &mut self.child_exit_code,
             "child-exit-code",
             "Exit with code 2 if the child command fails.",
         );
-        set.int(&mut self.holders, "n", "Maximum number of concurrent lock holders.");
+        set.int(&mut self.max_holders, "n", "Maximum number of concurrent lock holders.");
         set.int(
             &mut self.monitor_retry,
             "monitor-retry",
@@ -119,21 +119,23 @@ impl Verb for Lock {
             "timeout",
             "Maximum time to wait for the lock. By default, wait indefinitely.",
         );
-        set.duration(&mut self.attempt, "try", "Deprecated alias for -timeout.");
+        set.duration(&mut self.legacy_timeout, "try", "Deprecated alias for -timeout.");
         set.switch(&mut self.verbose, "verbose", "Print progress messages to standard error.");
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
-        let prefix = self.check(&call.args)?;
-        let mut interrupt = Interrupt::listen().doing("Error waiting for signals")?;
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
+        let prefix = self.validate(&call.args)?;
+        let mut interrupt = Interrupt::listen().context("Error waiting for signals")?;
         let client = self.client(call)?;
-        let asked = interrupt.or(client.get("/v1/agent/self").send_ok()).await;
-        asked.ok_or_else(|| Failure::new(GIVEN_UP))?.doing("Error querying Consul agent")?;
-        match self.holders {
-            1 => self.compete(call, &mut interrupt, &client, &Mutex::new(&prefix)).await,
-            holders => {
-                let semaphore = Semaphore::new(&prefix, holders.unsigned_abs());
-                self.compete(call, &mut interrupt, &client, &semaphore).await
+        let probe = interrupt.run_until_interrupted(client.get("/v1/agent/self").send_ok()).await;
+        probe
+            .ok_or_else(|| Failure::new(ACQUISITION_ABORTED))?
+            .context("Error querying Consul agent")?;
+        match self.max_holders {
+            1 => self.run_with_session(call, &mut interrupt, &client, &Mutex::new(&prefix)).await,
+            max_holders => {
+                let semaphore = Semaphore::new(&prefix, max_holders.unsigned_abs());
+                self.run_with_session(call, &mut interrupt, &client, &semaphore).await
             }
         }
     }
@@ -141,44 +143,44 @@ impl Verb for Lock {
 
 impl Lock {
     /// Validates the flags and arguments, and returns the key prefix.
-    fn check(&self, words: &[String]) -> Result<String, Failure> {
-        let wrong = match words {
-            _ if self.holders <= 0 => "Lock holder limit must be positive",
+    fn validate(&self, args: &[String]) -> Result<String, Failure> {
+        let message = match args {
+            _ if self.max_holders <= 0 => "Lock holder limit must be positive",
             [] | [_] => "Key prefix and child command must be specified",
-            _ if self.patience().0 < 0 => "Timeout must be positive",
+            _ if self.acquire_timeout().0 < 0 => "Timeout must be positive",
             _ if self.monitor_retry < 0 => "Number for 'monitor-retry' must be >= 0",
             [prefix, ..] => match prefix.strip_prefix('/').unwrap_or(prefix) {
                 "" => "Lock setup failed: missing prefix",
                 prefix => return Ok(prefix.to_owned()),
             },
         };
-        Err(Failure::new(wrong))
+        Err(Failure::new(message))
     }
 
     /// Returns the acquisition timeout; zero waits indefinitely.
-    fn patience(&self) -> GoDuration {
-        if self.timeout == GoDuration::ZERO { self.attempt } else { self.timeout }
+    fn acquire_timeout(&self) -> GoDuration {
+        if self.timeout == GoDuration::ZERO { self.legacy_timeout } else { self.timeout }
     }
 
     /// Creates a client with its own connection. `-stale` is ignored, because lock state must come
     /// from the leader.
-    fn client(&self, call: &Call<'_>) -> Result<Client, Failure> {
+    fn client(&self, call: &Invocation<'_>) -> Result<Client, Failure> {
         call.client(&ClientFlags { stale: false, ..self.http.clone() })
     }
 
-    fn tell(&self, call: &mut Call<'_>, what: &str) {
+    fn print_verbose(&self, call: &mut Invocation<'_>, message: &str) {
         if self.verbose {
-            call.say(what);
+            call.print_stderr(message);
         }
     }
 
     /// Creates a session and keeps it renewed while acquiring and holding the lock.
-    async fn compete(
+    async fn run_with_session(
         &self,
-        call: &mut Call<'_>,
+        call: &mut Invocation<'_>,
         interrupt: &mut Interrupt,
         client: &Client,
-        contest: &impl Contest,
+        lock: &impl DistributedLock,
     ) -> Result<Report, Failure> {
         let name = match (self.name.as_str(), call.args.as_slice()) {
             ("", [prefix, program @ ..]) => {
@@ -186,53 +188,55 @@ impl Lock {
             }
             (name, _) => name.to_owned(),
         };
-        let session = interrupt.or(Session::begin(client, &name, contest.behavior())).await;
-        let session = session.ok_or_else(|| Failure::new(GIVEN_UP))?;
-        let session = session.doing("Lock acquisition failed: failed to create session")?;
-        let (renewer, ended) = (self.client(call)?, Notify::new());
-        let keep = async {
-            session.keep(&renewer).await;
-            ended.notify_one();
+        let session =
+            interrupt.run_until_interrupted(Session::create(client, &name, lock.behavior())).await;
+        let session = session.ok_or_else(|| Failure::new(ACQUISITION_ABORTED))?;
+        let session = session.context("Lock acquisition failed: failed to create session")?;
+        let (renewer, session_lost) = (self.client(call)?, Notify::new());
+        let renew = async {
+            session.renew_until_lost(&renewer).await;
+            session_lost.notify_one();
             std::future::pending().await
         };
         let outcome = tokio::select! {
-            outcome = self.hold(call, interrupt, client, contest, (&session, &ended)) => outcome,
-            never = keep => never,
+            outcome = self.hold(call, interrupt, client, lock, (&session, &session_lost)) => outcome,
+            never = renew => never,
         };
-        session.end(client).await;
+        session.destroy(client).await;
         outcome
     }
 
-    /// Acquires the lock, runs the child and releases the lock. `ended` is notified if the session
+    /// Acquires the lock, runs the child and releases the lock. `session_lost` is notified if the session
     /// is lost.
     async fn hold(
         &self,
-        call: &mut Call<'_>,
+        call: &mut Invocation<'_>,
         interrupt: &mut Interrupt,
         client: &Client,
-        contest: &impl Contest,
-        (session, ended): (&Session, &Notify),
+        lock: &impl DistributedLock,
+        (session, session_lost): (&Session, &Notify),
     ) -> Result<Report, Failure> {
-        self.tell(call, "Attempting lock acquisition");
-        let patience = self.patience().to_std().filter(|patience| !patience.is_zero());
-        let deadline = patience.map(|patience| Instant::now() + patience);
+        self.print_verbose(call, "Attempting lock acquisition");
+        let acquire_timeout =
+            self.acquire_timeout().to_std().filter(|acquire_timeout| !acquire_timeout.is_zero());
+        let deadline = acquire_timeout.map(|acquire_timeout| Instant::now() + acquire_timeout);
         let acquired = tokio::select! {
-            acquired = contest.acquire(client, &session.id, deadline) => acquired,
-            () = ended.notified() => Err(Failure::new("the session has ended")),
+            acquired = lock.acquire(client, &session.id, deadline) => acquired,
+            () = session_lost.notified() => Err(Failure::new("the session has ended")),
             () = interrupt.wait() => Ok(false),
         };
-        if !acquired.doing("Lock acquisition failed")? {
-            return Err(Failure::new(GIVEN_UP));
+        if !acquired.context("Lock acquisition failed")? {
+            return Err(Failure::new(ACQUISITION_ABORTED));
         }
-        let mut outcome = self.guard(call, interrupt, contest, (session, ended)).await;
-        let parting = async {
+        let mut outcome = self.run_child(call, interrupt, lock, (session, session_lost)).await;
+        let release = async {
             // The child may have exited before the loss was noticed.
-            if !contest.release(client, &session.id).await.doing("Lock release failed")? {
+            if !lock.release(client, &session.id).await.context("Lock release failed")? {
                 outcome = Outcome::LockLost;
             }
-            contest.clean_up(client).await.doing("Lock cleanup failed")
+            lock.clean_up(client).await.context("Lock cleanup failed")
         };
-        let is_clean = timeout(PARTING, parting).await.unwrap_or_else(|_| {
+        let is_clean = timeout(RELEASE_TIMEOUT, release).await.unwrap_or_else(|_| {
             let text = "Lock release failed: the agent is not responding; the lock will be released \
                  when its session expires";
             Err(Failure::new(text))
@@ -241,7 +245,7 @@ impl Lock {
             return Err(Failure::new(LOCK_LOST));
         }
         let is_clean = is_clean?;
-        self.tell(
+        self.print_verbose(
             call,
             if is_clean { "Cleanup succeeded" } else { "Cleanup aborted, lock in use" },
         );
@@ -250,21 +254,21 @@ impl Lock {
     }
 
     /// Runs the child until it exits, the lock is lost, or the command is interrupted.
-    async fn guard(
+    async fn run_child(
         &self,
-        call: &mut Call<'_>,
+        call: &mut Invocation<'_>,
         interrupt: &mut Interrupt,
-        contest: &impl Contest,
-        (session, ended): (&Session, &Notify),
+        lock: &impl DistributedLock,
+        (session, session_lost): (&Session, &Notify),
     ) -> Outcome {
         let program = call.args.get(1..).unwrap_or_default();
-        let started = self.client(call).and_then(|watcher| {
+        let spawned = self.client(call).and_then(|watcher| {
             Ok((watcher, Child::start(program, self.shell, self.pass_stdin, call.environment)?))
         });
-        let (watcher, mut child) = match started {
-            Ok(started) => started,
+        let (watcher, mut child) = match spawned {
+            Ok(spawned) => spawned,
             Err(failure) => {
-                call.say(&failure.to_string());
+                call.print_stderr(&failure.to_string());
                 return Outcome::Failed;
             }
         };
@@ -272,23 +276,23 @@ impl Lock {
         let outcome = tokio::select! {
             biased;
             () = interrupt.wait() => Outcome::Succeeded,
-            () = ended.notified() => Outcome::LockLost,
-            () = lost(contest, &watcher, &session.id, retries) => Outcome::LockLost,
-            ended = child.ended() => {
-                self.tell(call, "Child terminated, releasing lock");
-                return ended.unwrap_or_else(|failure| {
-                    call.say(&failure.to_string());
+            () = session_lost.notified() => Outcome::LockLost,
+            () = wait_until_lost(lock, &watcher, &session.id, retries) => Outcome::LockLost,
+            session_lost = child.join() => {
+                self.print_verbose(call, "Child terminated, releasing lock");
+                return session_lost.unwrap_or_else(|failure| {
+                    call.print_stderr(&failure.to_string());
                     Outcome::Failed
                 });
             }
         };
-        let why = match outcome {
+        let reason = match outcome {
             Outcome::LockLost => "Lock lost, killing child",
             _ => "Shutdown triggered, killing child",
         };
-        self.tell(call, why);
+        self.print_verbose(call, reason);
         if let Err(failure) = child.stop().await {
-            call.say(&failure.to_string());
+            call.print_stderr(&failure.to_string());
         }
         outcome
     }

@@ -11,14 +11,14 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use crate::client::flags::{ClientFlags, Groups};
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::environment::Environment;
 use crate::goflag::FlagSet;
-use crate::help::Page;
+use crate::help::HelpPage;
 use crate::input;
-use crate::report::{Doing, Failure, Report};
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 use crate::system::private_file;
-use crate::verb::{Arguments, Call, Verb};
 
 #[derive(Default)]
 pub(crate) struct Login {
@@ -32,8 +32,8 @@ pub(crate) struct Login {
     meta: BTreeMap<String, String>,
 }
 
-impl Verb for Login {
-    const PAGE: Page = Page {
+impl Subcommand for Login {
+    const PAGE: HelpPage = HelpPage {
         path: "login",
         synopsis: "Log in with an auth method to obtain a token",
         usage: &[
@@ -46,10 +46,10 @@ impl Verb for Login {
              `consul logout` to destroy the token.",
         ],
     };
-    const ARGUMENTS: Arguments = Arguments::Taken;
+    const ARGUMENTS: PositionalArgs = PositionalArgs::Accepted;
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CSM);
+        self.http.bind(set, FlagGroups::SERVER_TENANCY);
         set.string(
             &mut self.method,
             "method",
@@ -73,7 +73,7 @@ impl Verb for Login {
         self.browser.bind(set);
     }
 
-    async fn run(mut self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(mut self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         if !call.args.is_empty() {
             return Err(Failure::new("Should have no non-flag arguments."));
         }
@@ -82,24 +82,24 @@ impl Verb for Login {
                 return Err(Failure::new(format!("Missing required '-{flag}' flag")));
             }
         }
-        let is_person = self.kind == "oidc";
-        let bearer = if is_person { String::new() } else { self.bearer(call.environment).await? };
+        let is_oidc = self.kind == "oidc";
+        let bearer = if is_oidc { String::new() } else { self.bearer(call.environment).await? };
         // Do not send an existing token: it is irrelevant to the login.
         (self.http.token, self.http.token_file) = (None, None);
         for variable in ["CONSUL_HTTP_TOKEN", "CONSUL_HTTP_TOKEN_FILE"] {
             call.environment.variables.remove(variable);
         }
         let client = call.client(&self.http)?;
-        let token = if is_person {
+        let token = if is_oidc {
             self.browser.log_in(call, &client, &self.method, &self.meta).await?
         } else {
             let body = json!({"AuthMethod": self.method, "BearerToken": bearer, "Meta": self.meta});
             let token = client.post("/v1/acl/login").json(&body).fetch::<Value>().await;
-            token.doing("Error logging in")?
+            token.context("Error logging in")?
         };
         let secret = token["SecretID"].as_str().unwrap_or_default();
         let written = private_file::write(&call.environment.path(&self.sink), secret.as_bytes());
-        written.doing("Error writing token to file sink")?;
+        written.context("Error writing token to file sink")?;
         Ok(Report::silent())
     }
 }
@@ -107,15 +107,15 @@ impl Verb for Login {
 impl Login {
     /// Returns the bearer token to log in with.
     async fn bearer(&self, environment: &Environment) -> Result<String, Failure> {
-        self.aws.check()?;
+        self.aws.validate()?;
         let file = &self.bearer_file;
-        if self.aws.makes_bearer() {
+        if self.aws.generates_bearer_token() {
             if !file.is_empty() {
                 let text = "Cannot use '-bearer-token-file' flag with '-aws-auto-bearer-token'";
                 return Err(Failure::new(text));
             }
             let bearer = self.aws.bearer(environment).await;
-            return bearer.doing("Error with aws-iam auth method");
+            return bearer.context("Error with aws-iam auth method");
         }
         if file.is_empty() {
             return Err(Failure::new("Missing required '-bearer-token-file' flag"));

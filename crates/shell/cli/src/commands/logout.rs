@@ -1,18 +1,18 @@
 //! `consul logout`: destroys a token obtained by `consul login`.
 
-use crate::client::flags::{ClientFlags, Groups};
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
-use crate::help::Page;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Arguments, Call, Verb};
+use crate::help::HelpPage;
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 
 #[derive(Default)]
 pub(crate) struct Logout {
     http: ClientFlags,
 }
 
-impl Verb for Logout {
-    const PAGE: Page = Page {
+impl Subcommand for Logout {
+    const PAGE: HelpPage = HelpPage {
         path: "logout",
         synopsis: "Destroy a token obtained by logging in",
         usage: &["-token-file <file>"],
@@ -21,18 +21,18 @@ impl Verb for Logout {
              been created by `consul login`.",
         ],
     };
-    const ARGUMENTS: Arguments = Arguments::Taken;
+    const ARGUMENTS: PositionalArgs = PositionalArgs::Accepted;
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CS);
+        self.http.bind(set, FlagGroups::SERVER);
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         if !call.args.is_empty() {
             return Err(Failure::new("Should have no non-flag arguments."));
         }
         let client = call.client(&self.http)?;
-        client.post("/v1/acl/logout").send_ok().await.doing("Error destroying token")?;
+        client.post("/v1/acl/logout").send_ok().await.context("Error destroying token")?;
         Ok(Report::silent())
     }
 }

@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::client::flags::{ClientFlags, Groups};
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::client::{Client, Request};
 use crate::goflag::FlagSet;
-use crate::help::Page;
+use crate::help::HelpPage;
 use crate::output::terminal;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Call, Verb};
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, Subcommand};
 
 #[derive(Default)]
 pub(crate) struct Maint {
@@ -34,8 +34,8 @@ struct Check {
     notes: String,
 }
 
-impl Verb for Maint {
-    const PAGE: Page = Page {
+impl Subcommand for Maint {
+    const PAGE: HelpPage = HelpPage {
         path: "maint",
         synopsis: "Enable or disable maintenance mode for a node or service",
         usage: &["[options]"],
@@ -53,7 +53,7 @@ impl Verb for Maint {
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::C);
+        self.http.bind(set, FlagGroups::CLIENT);
         set.switch(&mut self.enable, "enable", "Enable maintenance mode.");
         set.switch(&mut self.disable, "disable", "Disable maintenance mode.");
         set.string(
@@ -68,33 +68,33 @@ impl Verb for Maint {
         );
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
-        let refused = |text: &str| Err(Failure::new(text));
-        let changes = self.enable || self.disable;
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
+        let invalid = |text: &str| Err(Failure::new(text));
+        let is_toggle = self.enable || self.disable;
         if self.enable && self.disable {
-            return refused("Only one of -enable or -disable may be provided");
+            return invalid("Only one of -enable or -disable may be provided");
         }
         if !self.enable && !self.reason.is_empty() {
-            return refused("Reason may only be provided with -enable");
+            return invalid("Reason may only be provided with -enable");
         }
-        if !changes && !self.service.is_empty() {
-            return refused("Service requires either -enable or -disable");
+        if !is_toggle && !self.service.is_empty() {
+            return invalid("Service requires either -enable or -disable");
         }
         let client = call.client(&self.http)?;
-        if !changes {
+        if !is_toggle {
             return list(&client).await;
         }
-        let (doing, done) =
+        let (action, new_state) =
             if self.enable { ("enabling", "enabled") } else { ("disabling", "disabled") };
-        let (what, whom) = match self.service.as_str() {
+        let (target, service_suffix) = match self.service.as_str() {
             "" => ("node", String::new()),
             service => ("service", format!(" for {service:?}")),
         };
         let request = self.request(&client).query("enable", self.enable.to_string());
         let request = if self.enable { request.query("reason", &*self.reason) } else { request };
-        request.send_ok().await.doing(&format!("Error {doing} {what} maintenance"))?;
-        let what = if what == "node" { "Node" } else { "Service" };
-        Ok(Report::text(format!("{what} maintenance is now {done}{whom}")))
+        request.send_ok().await.context(&format!("Error {action} {target} maintenance"))?;
+        let target = if target == "node" { "Node" } else { "Service" };
+        Ok(Report::text(format!("{target} maintenance is now {new_state}{service_suffix}")))
     }
 }
 
@@ -108,11 +108,11 @@ impl Maint {
 }
 
 async fn list(client: &Client) -> Result<Report, Failure> {
-    let own: Value =
-        client.get("/v1/agent/self").fetch().await.doing("Error querying Consul agent")?;
+    let agent_self: Value =
+        client.get("/v1/agent/self").fetch().await.context("Error querying Consul agent")?;
     let checks: BTreeMap<String, Check> =
-        client.get("/v1/agent/checks").fetch().await.doing("Error getting checks")?;
-    let node = own["Config"]["NodeName"].as_str().unwrap_or_default();
+        client.get("/v1/agent/checks").fetch().await.context("Error getting checks")?;
+    let node = agent_self["Config"]["NodeName"].as_str().unwrap_or_default();
     let blocks = checks.values().filter_map(|check| {
         let (kind, label, name) = if check.check_id == "_node_maintenance" {
             ("Node", "Name: ", node)

@@ -6,13 +6,13 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 use syntax::pattern::Pattern;
 
-use crate::client::flags::{ClientFlags, Groups};
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::client::{Client, ClientError};
 use crate::goflag::FlagSet;
-use crate::help::Page;
+use crate::help::HelpPage;
 use crate::output::columns;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Call, Verb};
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, Subcommand};
 
 /// The `-segment` value that selects all segments.
 const ALL_SEGMENTS: &str = "_all";
@@ -39,8 +39,8 @@ impl Default for Members {
     }
 }
 
-impl Verb for Members {
-    const PAGE: Page = Page {
+impl Subcommand for Members {
+    const PAGE: HelpPage = HelpPage {
         path: "members",
         synopsis: "List the members of the cluster",
         usage: &["[options]"],
@@ -51,7 +51,7 @@ impl Verb for Members {
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CP);
+        self.http.bind(set, FlagGroups::CLIENT_PARTITION);
         set.switch(&mut self.detailed, "detailed", "Show all tags of each member.");
         set.switch(
             &mut self.wan,
@@ -68,10 +68,10 @@ impl Verb for Members {
         set.string(&mut self.filter, "filter", "Filter expression that members must match.");
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
-        let status = Pattern::new(&self.status).doing("Failed to compile status regexp")?;
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
+        let status = Pattern::new(&self.status).context("Failed to compile status regexp")?;
         let client = call.client(&self.http)?;
-        let mut members = self.fetch(&client).await.doing("Error retrieving members")?;
+        let mut members = self.fetch(&client).await.context("Error retrieving members")?;
         for member in &mut members {
             member.complete_tags(self.segment == ALL_SEGMENTS);
         }
@@ -79,8 +79,8 @@ impl Verb for Members {
         if members.is_empty() {
             return Ok(Report::silent().exit(2));
         }
-        members.sort_by(|a, b| a.order().cmp(&b.order()));
-        Ok(Report::text(if self.detailed { detailed(&members) } else { standard(&members) }))
+        members.sort_by(|a, b| a.sort_key().cmp(&b.sort_key()));
+        Ok(Report::text(if self.detailed { detailed(&members) } else { standard_table(&members) }))
     }
 }
 
@@ -161,7 +161,7 @@ impl Member {
 
     /// Returns the sort key: servers first, then the default partition, then segment, partition and
     /// name.
-    fn order(&self) -> impl Ord + '_ {
+    fn sort_key(&self) -> impl Ord + '_ {
         (
             Reverse(self.is_server()),
             Reverse(self.in_default_partition()),
@@ -172,7 +172,7 @@ impl Member {
     }
 }
 
-fn standard(members: &[Member]) -> String {
+fn standard_table(members: &[Member]) -> String {
     let heading =
         ["Node", "Address", "Status", "Type", "Build", "Protocol", "DC", "Partition", "Segment"];
     let rows = members.iter().map(|member| {
@@ -208,7 +208,7 @@ fn detailed(members: &[Member]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{Member, standard};
+    use super::{Member, standard_table};
     use serde_json::json;
 
     fn member(name: &str, tags: serde_json::Value) -> Member {
@@ -226,14 +226,14 @@ mod tests {
             member("d", json!({ "role": "consul" })),
             member("b", json!({ "role": "node" })),
         ];
-        members.sort_by(|a, b| a.order().cmp(&b.order()));
+        members.sort_by(|a, b| a.sort_key().cmp(&b.sort_key()));
         let names: Vec<&str> = members.iter().map(|member| member.name.as_str()).collect();
         assert_eq!(names, ["d", "b", "c", "a"]);
     }
 
     #[test]
     fn derives_type_from_role_and_brackets_ipv6() {
-        let text = standard(&[
+        let text = standard_table(&[
             member("s", json!({ "role": "consul", "build": "1.2.3:abc", "vsn": "2", "dc": "d" })),
             member("x", json!({ "build": "1.2.3" })),
         ]);

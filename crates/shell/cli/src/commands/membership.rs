@@ -1,10 +1,10 @@
 //! `consul join` and `consul force-leave`: change the cluster's membership.
 
-use crate::client::flags::{ClientFlags, Groups};
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
-use crate::help::Page;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Arguments, Call, Verb};
+use crate::help::HelpPage;
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 
 #[derive(Default)]
 pub(crate) struct Join {
@@ -12,8 +12,8 @@ pub(crate) struct Join {
     wan: bool,
 }
 
-impl Verb for Join {
-    const PAGE: Page = Page {
+impl Subcommand for Join {
+    const PAGE: HelpPage = HelpPage {
         path: "join",
         synopsis: "Join the agent to a cluster",
         usage: &["[options] ADDRESS..."],
@@ -23,10 +23,10 @@ impl Verb for Join {
             "$ consul join 10.0.0.2 10.0.0.3",
         ],
     };
-    const ARGUMENTS: Arguments = Arguments::Taken;
+    const ARGUMENTS: PositionalArgs = PositionalArgs::Accepted;
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CP);
+        self.http.bind(set, FlagGroups::CLIENT_PARTITION);
         set.switch(
             &mut self.wan,
             "wan",
@@ -34,7 +34,7 @@ impl Verb for Join {
         );
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         if call.args.is_empty() {
             return Err(Failure::new("At least one address to join must be specified."));
         }
@@ -45,7 +45,9 @@ impl Verb for Join {
             let request = client.put(&format!("/v1/agent/join/{address}")).query_opt("wan", wan);
             match request.send_ok().await {
                 Ok(_) => joined += 1,
-                Err(error) => call.say(&format!("Error joining address '{address}': {error}")),
+                Err(error) => {
+                    call.print_stderr(&format!("Error joining address '{address}': {error}"))
+                }
             }
         }
         match joined {
@@ -64,8 +66,8 @@ pub(crate) struct ForceLeave {
     wan: bool,
 }
 
-impl Verb for ForceLeave {
-    const PAGE: Page = Page {
+impl Subcommand for ForceLeave {
+    const PAGE: HelpPage = HelpPage {
         path: "force-leave",
         synopsis: "Force a failed member into the \"left\" state",
         usage: &["[options] NODE"],
@@ -75,24 +77,24 @@ impl Verb for ForceLeave {
             "$ consul force-leave old-node",
         ],
     };
-    const ARGUMENTS: Arguments = Arguments::Taken;
+    const ARGUMENTS: PositionalArgs = PositionalArgs::Accepted;
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CP);
+        self.http.bind(set, FlagGroups::CLIENT_PARTITION);
         set.switch(&mut self.prune, "prune", "Also remove the member from the member list.");
         set.switch(&mut self.wan, "wan", "Apply only to the WAN gossip pool.");
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let [node] = call.args.as_slice() else {
             return Err(Failure::new("A single node name must be specified to force leave."));
         };
-        let given = |flag: bool| if flag { "1" } else { "" };
+        let flag_value = |flag: bool| if flag { "1" } else { "" };
         let client = call.client(&self.http)?;
         let request = client.put(&format!("/v1/agent/force-leave/{node}"));
-        let request = request.query_opt("prune", given(self.prune));
-        let request = request.query_opt("wan", given(self.wan));
-        request.send_ok().await.doing("Error force leaving")?;
+        let request = request.query_opt("prune", flag_value(self.prune));
+        let request = request.query_opt("wan", flag_value(self.wan));
+        request.send_ok().await.context("Error force leaving")?;
         Ok(Report::silent())
     }
 }

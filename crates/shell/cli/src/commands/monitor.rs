@@ -1,11 +1,11 @@
 //! `consul monitor`.
 
-use crate::client::flags::{ClientFlags, Groups};
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
-use crate::help::Page;
-use crate::report::{Doing, Failure, Report};
+use crate::help::HelpPage;
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, Subcommand};
 use crate::system::interrupt::Interrupt;
-use crate::verb::{Call, Verb};
 
 pub(crate) struct Monitor {
     http: ClientFlags,
@@ -19,8 +19,8 @@ impl Default for Monitor {
     }
 }
 
-impl Verb for Monitor {
-    const PAGE: Page = Page {
+impl Subcommand for Monitor {
+    const PAGE: HelpPage = HelpPage {
         path: "monitor",
         synopsis: "Stream an agent's logs",
         usage: &["[options]"],
@@ -31,7 +31,7 @@ impl Verb for Monitor {
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::C);
+        self.http.bind(set, FlagGroups::CLIENT);
         set.string(
             &mut self.log_level,
             "log-level",
@@ -40,17 +40,17 @@ impl Verb for Monitor {
         set.switch(&mut self.log_json, "log-json", "Print each log message as JSON.");
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
-        let starting =
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
+        let context =
             if self.log_json { "Error starting JSON monitor" } else { "Error starting monitor" };
-        let mut interrupt = Interrupt::listen().doing(starting)?;
+        let mut interrupt = Interrupt::listen().context(context)?;
         let client = call.client(&self.http)?;
         let mut request = client.get("/v1/agent/monitor").query_opt("loglevel", &self.log_level);
         if self.log_json {
             request = request.query("logjson", "true");
         }
         let mut lines = tokio::select! {
-            lines = request.send_lines() => lines.doing(starting)?,
+            lines = request.send_lines() => lines.context(context)?,
             () = interrupt.wait() => return Ok(Report::silent()),
         };
         loop {
@@ -59,14 +59,14 @@ impl Verb for Monitor {
                 line = lines.next() => match line {
                     Some(line) if call.print(&Report::text(&line)) => {}
                     Some(_) => return Ok(Report::silent()),
-                    None => return Ok(ended()),
+                    None => return Ok(stream_ended_report()),
                 },
             }
         }
     }
 }
 
-fn ended() -> Report {
+fn stream_ended_report() -> Report {
     let text = "\nRemote side ended the monitor! This usually means that the\n\
                 remote side has exited or crashed.";
     Report::text(text).exit(1)

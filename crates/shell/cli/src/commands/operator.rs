@@ -17,9 +17,9 @@ pub(crate) use raft_remove_peer::RaftRemovePeer;
 pub(crate) use raft_transfer_leader::RaftTransferLeader;
 pub(crate) use usage_instances::UsageInstances;
 
-use crate::help::Page;
+use crate::help::HelpPage;
 
-pub(crate) const GROUP: Page = Page {
+pub(crate) const GROUP: HelpPage = HelpPage {
     path: "operator",
     synopsis: "Manage Raft, Autopilot and other cluster-level operations",
     usage: &["<subcommand> [options] [args]"],
@@ -29,7 +29,7 @@ pub(crate) const GROUP: Page = Page {
     ],
 };
 
-pub(crate) const RAFT: Page = Page {
+pub(crate) const RAFT: HelpPage = HelpPage {
     path: "operator raft",
     synopsis: "Inspect and change the Raft peer set",
     usage: &["<subcommand> [options] [args]"],
@@ -39,7 +39,7 @@ pub(crate) const RAFT: Page = Page {
     ],
 };
 
-pub(crate) const AUTOPILOT: Page = Page {
+pub(crate) const AUTOPILOT: HelpPage = HelpPage {
     path: "operator autopilot",
     synopsis: "Show server health and configure Autopilot",
     usage: &["<subcommand> [options]"],
@@ -50,7 +50,7 @@ pub(crate) const AUTOPILOT: Page = Page {
     ],
 };
 
-pub(crate) const USAGE: Page = Page {
+pub(crate) const USAGE: HelpPage = HelpPage {
     path: "operator usage",
     synopsis: "Show cluster usage statistics",
     usage: &["<subcommand> [options]"],

@@ -20,10 +20,10 @@ pub(crate) use read::Read;
 pub(crate) use retry::Retry;
 
 use crate::client::{Client, ClientError, Response};
-use crate::help::Page;
+use crate::help::HelpPage;
 use crate::report::Failure;
 
-pub(crate) const GROUP: Page = Page {
+pub(crate) const GROUP: HelpPage = HelpPage {
     path: "peering",
     synopsis: "Manage cluster peerings",
     usage: &["<subcommand> [options] [args]"],
@@ -42,9 +42,9 @@ pub(crate) const GROUP: Page = Page {
     ],
 };
 
-const NAME: &str = "(Required) Local name for the peer cluster.";
-const META: &str = "Metadata for the peering, as key=value. Can be repeated.";
-const FORMAT: &str = "Output format: pretty (default) or json.";
+const NAME_HELP: &str = "(Required) Local name for the peer cluster.";
+const META_HELP: &str = "Metadata for the peering, as key=value. Can be repeated.";
+const FORMAT_HELP: &str = "Output format: pretty (default) or json.";
 
 /// Output format.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -80,6 +80,6 @@ fn path(name: &str) -> String {
 }
 
 /// Returns the error for a peering that does not exist.
-fn absent(name: &str) -> Failure {
+fn not_found(name: &str) -> Failure {
     Failure::new(format!("No peering with name {name} found."))
 }

@@ -1,18 +1,18 @@
 //! `consul reload`.
 
-use crate::client::flags::{ClientFlags, Groups};
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
-use crate::help::Page;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Call, Verb};
+use crate::help::HelpPage;
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, Subcommand};
 
 #[derive(Default)]
 pub(crate) struct Reload {
     http: ClientFlags,
 }
 
-impl Verb for Reload {
-    const PAGE: Page = Page {
+impl Subcommand for Reload {
+    const PAGE: HelpPage = HelpPage {
         path: "reload",
         synopsis: "Reload the agent's configuration",
         usage: &["[options]"],
@@ -23,12 +23,12 @@ impl Verb for Reload {
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::C);
+        self.http.bind(set, FlagGroups::CLIENT);
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let client = call.client(&self.http)?;
-        client.put("/v1/agent/reload").send_ok().await.doing("Error reloading")?;
+        client.put("/v1/agent/reload").send_ok().await.context("Error reloading")?;
         Ok(Report::text("Configuration reload triggered"))
     }
 }

@@ -7,11 +7,11 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::client::Client;
-use crate::client::flags::{ClientFlags, Groups};
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
-use crate::help::Page;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Arguments, Call, Verb};
+use crate::help::HelpPage;
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 
 #[derive(Default)]
 pub(crate) struct Rtt {
@@ -30,8 +30,8 @@ struct Datacenter {
     coordinates: Vec<NodeCoordinate>,
 }
 
-impl Verb for Rtt {
-    const PAGE: Page = Page {
+impl Subcommand for Rtt {
+    const PAGE: HelpPage = HelpPage {
         path: "rtt",
         synopsis: "Estimate the round-trip time between two nodes",
         usage: &["[options] NODE [NODE]"],
@@ -42,14 +42,14 @@ impl Verb for Rtt {
             "With -wan, the nodes are servers in the WAN pool, written as NODE.DATACENTER.",
         ],
     };
-    const ARGUMENTS: Arguments = Arguments::Taken;
+    const ARGUMENTS: PositionalArgs = PositionalArgs::Accepted;
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::C);
+        self.http.bind(set, FlagGroups::CLIENT);
         set.switch(&mut self.wan, "wan", "Use WAN coordinates instead of LAN coordinates.");
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let (first, second) = match call.args.as_slice() {
             [first] => (first.clone(), None),
             [first, second] => (first.clone(), Some(second.clone())),
@@ -58,17 +58,19 @@ impl Verb for Rtt {
         let client = call.client(&self.http)?;
         let second = match second {
             Some(second) => second,
-            None => self.own_name(&client).await?,
+            None => self.agent_node_name(&client).await?,
         };
         let is_server = |name: &str| matches!(name.split('.').collect::<Vec<_>>()[..], [_, _]);
         if self.wan && !(is_server(&first) && is_server(&second)) {
             let text = "Node names must be specified as <node name>.<datacenter> with -wan";
             return Err(Failure::new(text));
         }
-        let mut known = if self.wan { servers(&client).await } else { nodes(&client).await }?;
-        let is_known = |name: &str| known.iter().any(|one| one.node.eq_ignore_ascii_case(name));
+        let mut known =
+            if self.wan { wan_coordinates(&client).await } else { lan_coordinates(&client).await }?;
+        let is_known =
+            |name: &str| known.iter().any(|coordinate| coordinate.node.eq_ignore_ascii_case(name));
         if !(self.wan || is_known(&first) && is_known(&second)) {
-            known.extend(own_coordinate(&client, &known).await);
+            known.extend(agent_coordinate(&client, &known).await);
         }
         let unknown =
             |name: &str| Failure::new(format!("Could not find a coordinate for node {name:?}"));
@@ -83,10 +85,11 @@ impl Verb for Rtt {
 }
 
 impl Rtt {
-    async fn own_name(&self, client: &Client) -> Result<String, Failure> {
-        let own: Value =
-            client.get("/v1/agent/self").fetch().await.doing("Unable to look up agent info")?;
-        let text = |field: &str| own["Config"][field].as_str().unwrap_or_default().to_owned();
+    async fn agent_node_name(&self, client: &Client) -> Result<String, Failure> {
+        let agent_self: Value =
+            client.get("/v1/agent/self").fetch().await.context("Unable to look up agent info")?;
+        let text =
+            |field: &str| agent_self["Config"][field].as_str().unwrap_or_default().to_owned();
         let node = text("NodeName");
         Ok(if self.wan { format!("{node}.{}", text("Datacenter")) } else { node })
     }
@@ -95,28 +98,31 @@ impl Rtt {
 /// Returns the agent's coordinate unless `known` already has it: an agent publishes it to the
 /// catalog only some seconds after starting. Also returns `None` if the token may not read the
 /// agent.
-async fn own_coordinate(
+async fn agent_coordinate(
     client: &Client,
     known: &[Arc<NodeCoordinate>],
 ) -> Option<Arc<NodeCoordinate>> {
-    let own: Value = client.get("/v1/agent/self").fetch().await.ok()?;
-    let row = json!({ "Node": own["Config"]["NodeName"], "Segment": "", "Coord": own["Coord"] });
+    let agent_self: Value = client.get("/v1/agent/self").fetch().await.ok()?;
+    let row = json!({ "Node": agent_self["Config"]["NodeName"], "Segment": "", "Coord": agent_self["Coord"] });
     let row: NodeCoordinate = serde_json::from_value(row).ok()?;
-    known.iter().all(|one| !one.node.eq_ignore_ascii_case(&row.node)).then(|| Arc::new(row))
+    known
+        .iter()
+        .all(|coordinate| !coordinate.node.eq_ignore_ascii_case(&row.node))
+        .then(|| Arc::new(row))
 }
 
-async fn nodes(client: &Client) -> Result<Vec<Arc<NodeCoordinate>>, Failure> {
-    client.get("/v1/coordinate/nodes").fetch().await.doing("Error getting coordinates")
+async fn lan_coordinates(client: &Client) -> Result<Vec<Arc<NodeCoordinate>>, Failure> {
+    client.get("/v1/coordinate/nodes").fetch().await.context("Error getting coordinates")
 }
 
 /// Fetches the WAN coordinates of all servers, named `NODE.DATACENTER`.
-async fn servers(client: &Client) -> Result<Vec<Arc<NodeCoordinate>>, Failure> {
+async fn wan_coordinates(client: &Client) -> Result<Vec<Arc<NodeCoordinate>>, Failure> {
     let datacenters: Vec<Datacenter> = client
         .get("/v1/coordinate/datacenters")
         .fetch()
         .await
-        .doing("Error getting coordinates")?;
-    let named =
+        .context("Error getting coordinates")?;
+    let qualified =
         datacenters.into_iter().flat_map(|Datacenter { datacenter, area_id, coordinates }| {
             coordinates.into_iter().map(move |server| {
                 Arc::new(NodeCoordinate {
@@ -128,5 +134,5 @@ async fn servers(client: &Client) -> Result<Vec<Arc<NodeCoordinate>>, Failure> {
                 })
             })
         });
-    Ok(named.collect())
+    Ok(qualified.collect())
 }

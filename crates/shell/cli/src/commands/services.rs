@@ -13,10 +13,10 @@ pub(crate) use exported_services::ExportedServices;
 pub(crate) use imported_services::ImportedServices;
 pub(crate) use register::Register;
 
-use crate::help::Page;
+use crate::help::HelpPage;
 use crate::report::Failure;
 
-pub(crate) const GROUP: Page = Page {
+pub(crate) const GROUP: HelpPage = HelpPage {
     path: "services",
     synopsis: "Register services and export them to peers",
     usage: &["<subcommand> [options] [args]"],
@@ -30,7 +30,7 @@ pub(crate) const GROUP: Page = Page {
     ],
 };
 
-const FORMAT: &str = "Output format: pretty (default) or json.";
+const FORMAT_HELP: &str = "Output format: pretty (default) or json.";
 
 /// Returns `true` if `-format` selects JSON. An empty value means the default.
 fn wants_json(format: &str) -> Result<bool, Failure> {

@@ -12,11 +12,11 @@ pub(crate) use inspect::Inspect;
 pub(crate) use restore::Restore;
 pub(crate) use save::Save;
 
-use crate::help::Page;
+use crate::help::HelpPage;
 use crate::report::Failure;
-use crate::verb::Call;
+use crate::subcommand::Invocation;
 
-pub(crate) const GROUP: Page = Page {
+pub(crate) const GROUP: HelpPage = HelpPage {
     path: "snapshot",
     synopsis: "Save, restore and inspect snapshots of the cluster state",
     usage: &["<subcommand> [options] [args]"],
@@ -31,7 +31,7 @@ pub(crate) const GROUP: Page = Page {
 };
 
 /// Returns the single file argument.
-fn file(call: &Call<'_>) -> Result<String, Failure> {
+fn file(call: &Invocation<'_>) -> Result<String, Failure> {
     match call.args.as_slice() {
         [] => Err(Failure::new("Missing FILE argument")),
         [file] => Ok(file.clone()),

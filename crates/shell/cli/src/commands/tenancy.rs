@@ -4,8 +4,8 @@
 mod create;
 mod delete;
 mod details;
+mod level;
 mod list;
-mod noun;
 mod read;
 mod row;
 mod update;
@@ -13,16 +13,16 @@ mod write;
 
 pub(crate) use create::Create;
 pub(crate) use delete::Delete;
+pub(crate) use level::{Namespace, Partition, TenancyLevel};
 pub(crate) use list::List;
-pub(crate) use noun::{Namespace, Noun, Partition};
 pub(crate) use read::Read;
 pub(crate) use update::Update;
 pub(crate) use write::Write;
 
 use crate::report::Failure;
 
-const FORMAT: &str = "Output format: pretty (default) or json.";
-const SHOW_META: &str = "Also show the create and modify indexes.";
+const FORMAT_HELP: &str = "Output format: pretty (default) or json.";
+const SHOW_META_HELP: &str = "Also show the create and modify indexes.";
 
 /// Returns the single name argument.
 fn name(args: &[String]) -> Result<&str, Failure> {

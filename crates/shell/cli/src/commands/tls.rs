@@ -10,10 +10,10 @@ pub(crate) use cert_create::CertCreate;
 
 use std::time::Duration;
 
-use crate::help::Page;
+use crate::help::HelpPage;
 use crate::report::Failure;
 
-pub(crate) const GROUP: Page = Page {
+pub(crate) const GROUP: HelpPage = HelpPage {
     path: "tls",
     synopsis: "Create a CA and certificates for agent TLS",
     usage: &["<subcommand> <subcommand> [options]"],
@@ -26,7 +26,7 @@ pub(crate) const GROUP: Page = Page {
     ],
 };
 
-pub(crate) const CA: Page = Page {
+pub(crate) const CA: HelpPage = HelpPage {
     path: "tls ca",
     synopsis: "Create a certificate authority",
     usage: &["<subcommand> [options]"],
@@ -36,7 +36,7 @@ pub(crate) const CA: Page = Page {
     ],
 };
 
-pub(crate) const CERT: Page = Page {
+pub(crate) const CERT: HelpPage = HelpPage {
     path: "tls cert",
     synopsis: "Create TLS certificates",
     usage: &["<subcommand> [options]"],
@@ -67,5 +67,5 @@ fn require_name(flag: &str, name: &str) -> Result<(), Failure> {
 fn now() -> u64 {
     std::time::SystemTime::now()
         .duration_since(std::time::UNIX_EPOCH)
-        .map_or(0, |since| since.as_secs())
+        .map_or(0, |since_epoch| since_epoch.as_secs())
 }

@@ -5,9 +5,9 @@ use config::{AgentArgs, AgentConfig, ConfigError, FileDefinitions, Format, Warni
 use crate::config_files::{self, ConfigFile};
 use crate::environment::Environment;
 use crate::goflag::FlagSet;
-use crate::help::Page;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Arguments, Call, Verb};
+use crate::help::HelpPage;
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 
 #[derive(Default)]
 pub(crate) struct Validate {
@@ -15,8 +15,8 @@ pub(crate) struct Validate {
     quiet: bool,
 }
 
-impl Verb for Validate {
-    const PAGE: Page = Page {
+impl Subcommand for Validate {
+    const PAGE: HelpPage = HelpPage {
         path: "validate",
         synopsis: "Validate agent configuration files",
         usage: &["[options] FILE_OR_DIRECTORY..."],
@@ -27,7 +27,7 @@ impl Verb for Validate {
             "$ consul validate /etc/consul.d",
         ],
     };
-    const ARGUMENTS: Arguments = Arguments::Taken;
+    const ARGUMENTS: PositionalArgs = PositionalArgs::Accepted;
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         set.string(
@@ -38,7 +38,7 @@ impl Verb for Validate {
         set.switch(&mut self.quiet, "quiet", "Print nothing if the configuration is valid.");
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         if call.args.is_empty() {
             return Err(Failure::new("Must specify at least one config file or directory"));
         }
@@ -48,36 +48,37 @@ impl Verb for Validate {
             "json" => Some(Format::Json),
             _ => return Err(Failure::new("-config-format must be either 'hcl' or 'json'")),
         };
-        let failed = "Config validation failed";
+        let context = "Config validation failed";
         let (files, mut warnings) =
-            config_files::read(call.environment, &call.args, forced).doing(failed)?;
+            config_files::read(call.environment, &call.args, forced).context(context)?;
         let sources: Vec<_> = files.iter().map(ConfigFile::source).collect();
-        let (settings, more) = config::assemble(&AgentArgs::default(), &sources).doing(failed)?;
-        warnings.extend(more);
-        let (agent, more) =
-            AgentConfig::build(settings, &config::Environment::example()).doing(failed)?;
-        warnings.extend(more);
-        warnings.extend(FileDefinitions::read(&agent).doing(failed)?.warnings);
-        data_dir_is_no_file(&agent, call.environment).doing(failed)?;
-        let report = if self.quiet { Report::silent() } else { valid(&warnings) };
+        let (settings, new_warnings) =
+            config::assemble(&AgentArgs::default(), &sources).context(context)?;
+        warnings.extend(new_warnings);
+        let (agent, new_warnings) =
+            AgentConfig::build(settings, &config::Environment::example()).context(context)?;
+        warnings.extend(new_warnings);
+        warnings.extend(FileDefinitions::read(&agent).context(context)?.warnings);
+        check_data_dir(&agent, call.environment).context(context)?;
+        let report = if self.quiet { Report::silent() } else { valid_report(&warnings) };
         // Not an error: the setting may be in a file that was not passed.
         Ok(match agent.server || self.quiet {
             true => report,
-            false => report.remark(NO_SERVER),
+            false => report.notice(NOT_SERVER_NOTICE),
         })
     }
 }
 
-const NO_SERVER: &str = "This version runs only as a server: set server = true in a file, or pass -server to the \
+const NOT_SERVER_NOTICE: &str = "This version runs only as a server: set server = true in a file, or pass -server to the \
      agent.";
 
-fn valid(warnings: &[Warning]) -> Report {
+fn valid_report(warnings: &[Warning]) -> Report {
     warnings.iter().fold(Report::text("Configuration is valid!"), |report, warning| {
-        report.remark(warning.to_string())
+        report.notice(warning.to_string())
     })
 }
 
-fn data_dir_is_no_file(agent: &AgentConfig, environment: &Environment) -> Result<(), ConfigError> {
+fn check_data_dir(agent: &AgentConfig, environment: &Environment) -> Result<(), ConfigError> {
     let Some(path) = agent.data_dir.as_ref().and_then(|path| path.to_str()) else { return Ok(()) };
     let on_disk = environment.path(path);
     if on_disk.exists() && !on_disk.is_dir() {

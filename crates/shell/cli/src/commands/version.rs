@@ -4,10 +4,10 @@ use model::release::{Build, COMPATIBLE_VERSION};
 use serde_json::json;
 
 use crate::goflag::FlagSet;
-use crate::help::Page;
+use crate::help::HelpPage;
 use crate::output::go_json::Layout;
 use crate::report::{Failure, Report};
-use crate::verb::{Call, Verb};
+use crate::subcommand::{Invocation, Subcommand};
 
 /// Proconsul's own version.
 pub(crate) const PROCONSUL_VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -25,8 +25,8 @@ impl Default for Version {
     }
 }
 
-impl Verb for Version {
-    const PAGE: Page = Page {
+impl Subcommand for Version {
+    const PAGE: HelpPage = HelpPage {
         path: "version",
         synopsis: "Print version information",
         usage: &["[options]"],
@@ -38,7 +38,7 @@ impl Verb for Version {
         set.string(&mut self.format, "format", "Output format: pretty (default) or json.");
     }
 
-    async fn run(self, _: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, _: &mut Invocation<'_>) -> Result<Report, Failure> {
         match self.format.as_str() {
             "pretty" => Ok(Report::text(pretty())),
             "json" => Ok(Report::json(&machine_readable(), Layout::Indented("   "))),

@@ -2,20 +2,20 @@
 
 mod handler;
 
-use config::watch::{Parameters, Question, Seen, WatchError, pause};
+use config::watch::{ChangeTracker, Parameters, WatchError, WatchQuery, backoff};
 use serde_json::Value;
 use syntax::strconv::{parse_bool, quote};
 
 use self::handler::Handler;
 
-use crate::client::flags::{ClientFlags, Groups};
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::client::{Client, ClientError};
 use crate::goflag::FlagSet;
-use crate::help::Page;
+use crate::help::HelpPage;
 use crate::output::go_json::Layout;
-use crate::report::{Doing, Failure, Report};
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, PositionalArgs, Subcommand, help_page};
 use crate::system::interrupt::Interrupt;
-use crate::verb::{Arguments, Call, Verb, page_of};
 
 pub(crate) struct Watch {
     http: ClientFlags,
@@ -49,8 +49,8 @@ impl Default for Watch {
     }
 }
 
-impl Verb for Watch {
-    const PAGE: Page = Page {
+impl Subcommand for Watch {
+    const PAGE: HelpPage = HelpPage {
         path: "watch",
         synopsis: "Run a handler whenever watched data changes",
         usage: &["[options] [child...]"],
@@ -61,10 +61,10 @@ impl Verb for Watch {
             "$ consul watch -type=service -service=web ./reconfigure",
         ],
     };
-    const ARGUMENTS: Arguments = Arguments::Taken;
+    const ARGUMENTS: PositionalArgs = PositionalArgs::Accepted;
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CS);
+        self.http.bind(set, FlagGroups::SERVER);
         set.string(
             &mut self.kind,
             "type",
@@ -94,23 +94,23 @@ impl Verb for Watch {
         set.string(&mut self.filter, "filter", "Filter expression that results must match.");
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         if self.kind.is_empty() {
-            let page = page_of::<Self>();
+            let page = help_page::<Self>();
             return Err(Failure::new(format!("Watch type must be specified\n\n{page}")));
         }
-        let question = self.question()?;
-        let mut interrupt = Interrupt::listen().doing("Error waiting for signals")?;
+        let query = self.query()?;
+        let mut interrupt = Interrupt::listen().context("Error waiting for signals")?;
         let client = call.client(&self.http)?;
         tokio::select! {
             () = interrupt.wait() => Ok(Report::silent()),
-            outcome = self.follow(call, &client, &question) => outcome,
+            outcome = self.run_watch(call, &client, &query) => outcome,
         }
     }
 }
 
 impl Watch {
-    fn question(&self) -> Result<Question, Failure> {
+    fn query(&self) -> Result<WatchQuery, Failure> {
         let passing_only = match self.passing_only.as_str() {
             "" => None,
             word => Some(parse_bool(word).ok_or_else(|| {
@@ -129,7 +129,7 @@ impl Watch {
             filter: &self.filter,
             stale: self.http.stale,
         };
-        Question::new(&self.kind, &parameters).map_err(|error| match error {
+        WatchQuery::new(&self.kind, &parameters).map_err(|error| match error {
             WatchError::Reserved(kind) => {
                 Failure::new(format!("Type {kind} is not supported in the CLI tool"))
             }
@@ -138,36 +138,36 @@ impl Watch {
     }
 
     /// Runs blocking queries indefinitely, or one query if there is no handler.
-    async fn follow(
+    async fn run_watch(
         &self,
-        call: &mut Call<'_>,
+        call: &mut Invocation<'_>,
         client: &Client,
-        question: &Question,
+        query: &WatchQuery,
     ) -> Result<Report, Failure> {
-        let querying = "Error querying Consul agent";
+        let context = "Error querying Consul agent";
         // This endpoint needs no ACL permissions, so it tests only that the agent is reachable.
-        client.get("/v1/status/leader").send_ok().await.doing(querying)?;
+        client.get("/v1/status/leader").send_ok().await.context(context)?;
         let handler = Handler::new(self.shell, &call.args, call.environment);
-        let mut seen = Seen::default();
+        let mut seen = ChangeTracker::default();
         let mut failures = 0_u32;
         loop {
-            match ask(client, question, seen.index()).await {
-                Ok((index, answer)) => {
+            match fetch(client, query, seen.index()).await {
+                Ok((index, response)) => {
                     failures = 0;
-                    let Some(news) = seen.news(question, index, answer) else { continue };
+                    let Some(update) = seen.observe(query, index, response) else { continue };
                     let Some(handler) = &handler else {
-                        return Ok(Report::json(&news, Layout::Indented("    ")));
+                        return Ok(Report::json(&update, Layout::Indented("    ")));
                     };
-                    handler.run(index, &news).await?;
+                    handler.run(index, &update).await?;
                 }
                 Err(error) if handler.is_none() => {
-                    return Err(Failure::new(format!("{querying}: {error}")));
+                    return Err(Failure::new(format!("{context}: {error}")));
                 }
                 Err(error) => {
                     failures = failures.saturating_add(1);
-                    seen.has_failed();
-                    let pause = pause(failures);
-                    call.say(&format!("{querying}: {error}; trying again in {pause:?}"));
+                    seen.reset_index();
+                    let pause = backoff(failures);
+                    call.print_stderr(&format!("{context}: {error}; trying again in {pause:?}"));
                     tokio::time::sleep(pause).await;
                 }
             }
@@ -175,23 +175,24 @@ impl Watch {
     }
 }
 
-async fn ask(
+async fn fetch(
     client: &Client,
-    question: &Question,
+    query: &WatchQuery,
     after: Option<u64>,
 ) -> Result<(u64, Value), ClientError> {
-    let mut request = client.get(&format!("{}{}", question.endpoint, question.name));
-    for (name, value) in &question.parameters {
+    let mut request = client.get(&format!("{}{}", query.endpoint, query.name));
+    for (name, value) in &query.parameters {
         request = request.query(name, value);
     }
     if let Some(index) = after {
         request = request.query("index", index.to_string());
     }
-    let answer = request.send().await?;
-    let index = answer.index();
-    let found = if question.may_find_nothing() { answer.found()? } else { Some(answer.ok()?) };
-    let found = found.map(|answer| answer.value()).transpose()?;
+    let response = request.send().await?;
+    let index = response.index();
+    let found =
+        if query.allows_not_found() { response.ok_or_not_found()? } else { Some(response.ok()?) };
+    let found = found.map(|response| response.value()).transpose()?;
     let index =
         index.ok_or_else(|| ClientError::Decode("missing X-Consul-Index header".to_owned()))?;
-    Ok((index, question.value(found)))
+    Ok((index, query.value(found)))
 }

@@ -10,78 +10,78 @@ use crate::input::reason;
 use crate::report::{Failure, Report};
 
 /// A shell file to modify, and the text to put in it.
-struct Place {
+struct ShellFile {
     /// Path as shown to the user.
     name: String,
     path: PathBuf,
     text: String,
-    is_own_file: bool,
+    is_dedicated: bool,
 }
 
 /// Installs completion through `binary` for every shell that the user has configured. Idempotent.
 pub(crate) fn install(environment: &Environment, binary: &Path) -> Result<Report, Failure> {
-    let places = places(environment, binary)?;
-    for place in &places {
-        let old = read(place)?;
-        let new = match place.is_own_file {
-            true => place.text.clone().into_bytes(),
+    let shell_files = shell_files(environment, binary)?;
+    for shell_file in &shell_files {
+        let old = read(shell_file)?;
+        let new = match shell_file.is_dedicated {
+            true => shell_file.text.clone().into_bytes(),
             false => {
-                let mut kept = without_line(&old);
-                if kept.last().is_some_and(|last| *last != b'\n') {
-                    kept.push(b'\n');
+                let mut contents = strip_completion_lines(&old);
+                if contents.last().is_some_and(|last| *last != b'\n') {
+                    contents.push(b'\n');
                 }
-                kept.extend_from_slice(place.text.as_bytes());
-                kept
+                contents.extend_from_slice(shell_file.text.as_bytes());
+                contents
             }
         };
         // An existing line is left in place.
         let has_line = old
             .split_inclusive(|byte| *byte == b'\n')
-            .any(|line| line.trim_ascii_end() == place.text.as_bytes().trim_ascii_end());
-        if new != old && (place.is_own_file || !has_line) {
-            write(place, &new)?;
+            .any(|line| line.trim_ascii_end() == shell_file.text.as_bytes().trim_ascii_end());
+        if new != old && (shell_file.is_dedicated || !has_line) {
+            write(shell_file, &new)?;
         }
     }
-    let names: Vec<&str> = places.iter().map(|place| &*place.name).collect();
+    let names: Vec<&str> = shell_files.iter().map(|shell_file| &*shell_file.name).collect();
     let text = format!("Installed completion in {}; open a new shell to use it.", names.join(", "));
     Ok(Report::text(text))
 }
 
 /// Removes completion installed by [`install`] or by Consul.
 pub(crate) fn uninstall(environment: &Environment) -> Result<Report, Failure> {
-    for place in places(environment, Path::new("consul"))? {
-        let old = read(&place)?;
-        if place.is_own_file {
-            match fs::remove_file(&place.path) {
+    for shell_file in shell_files(environment, Path::new("consul"))? {
+        let old = read(&shell_file)?;
+        if shell_file.is_dedicated {
+            match fs::remove_file(&shell_file.path) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                    return Err(failed(&place, &error));
+                    return Err(update_error(&shell_file, &error));
                 }
                 _ => continue,
             }
         }
-        let new = without_line(&old);
+        let new = strip_completion_lines(&old);
         if new != old {
-            write(&place, &new)?;
+            write(&shell_file, &new)?;
         }
     }
     Ok(Report::text("Removed completion; shells that are already open keep it until they exit."))
 }
 
-fn places(environment: &Environment, binary: &Path) -> Result<Vec<Place>, Failure> {
+fn shell_files(environment: &Environment, binary: &Path) -> Result<Vec<ShellFile>, Failure> {
     let Some(home) = environment.variable("HOME") else {
         return Err(Failure::new(
             "HOME is not set, so the shell's startup files cannot be located",
         ));
     };
     let home = PathBuf::from(home);
-    let binary = quoted(&binary.to_string_lossy());
-    let mut places = Vec::new();
+    let binary = shell_quote(&binary.to_string_lossy());
+    let mut shell_files = Vec::new();
     let mut add = |name: &str, text: String| {
-        places.push(Place {
+        shell_files.push(ShellFile {
             name: format!("~/{name}"),
             path: home.join(name),
             text,
-            is_own_file: false,
+            is_dedicated: false,
         });
     };
     let is_file = |name: &&&str| home.join(name).is_file();
@@ -96,24 +96,24 @@ fn places(environment: &Environment, binary: &Path) -> Result<Vec<Place>, Failur
         );
         add(".zshrc", line);
     }
-    let settings = match environment.variable("XDG_CONFIG_HOME") {
-        Some(settings) => PathBuf::from(settings),
+    let config_dir = match environment.variable("XDG_CONFIG_HOME") {
+        Some(config_dir) => PathBuf::from(config_dir),
         None => home.join(".config"),
     };
-    if settings.join("fish").is_dir() {
-        let path = settings.join("fish/completions/consul.fish");
+    if config_dir.join("fish").is_dir() {
+        let path = config_dir.join("fish/completions/consul.fish");
         let name = path.display().to_string();
-        places.push(Place { name, path, text: fish(&binary), is_own_file: true });
+        shell_files.push(ShellFile { name, path, text: fish_script(&binary), is_dedicated: true });
     }
-    if places.is_empty() {
+    if shell_files.is_empty() {
         let text = "Found no ~/.bashrc, ~/.zshrc or ~/.config/fish: create the one for your shell and try again";
         return Err(Failure::new(text));
     }
-    Ok(places)
+    Ok(shell_files)
 }
 
 /// fish has no `complete -C`, so this function sets `COMP_LINE` itself.
-fn fish(binary: &str) -> String {
+fn fish_script(binary: &str) -> String {
     format!(
         "function __consul_candidates\n    \
              set -lx COMP_LINE (commandline --cut-at-cursor --current-process | string collect)\n    \
@@ -124,7 +124,7 @@ fn fish(binary: &str) -> String {
 }
 
 /// Quotes a word for the shell, if necessary.
-fn quoted(word: &str) -> String {
+fn shell_quote(word: &str) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "/._-+".contains(c);
     if word.chars().all(is_plain) {
         return word.to_owned();
@@ -133,66 +133,69 @@ fn quoted(word: &str) -> String {
 }
 
 /// Removes the lines that set up completion for `consul`.
-fn without_line(text: &[u8]) -> Vec<u8> {
-    let is_ours = |line: &[u8]| {
+fn strip_completion_lines(text: &[u8]) -> Vec<u8> {
+    let is_completion_line = |line: &[u8]| {
         let line = String::from_utf8_lossy(line);
         let line = line.trim();
         line.contains("complete ") && line.contains(" -C ") && line.ends_with(" consul")
     };
     text.split_inclusive(|byte| *byte == b'\n')
-        .filter(|line| !is_ours(line))
+        .filter(|line| !is_completion_line(line))
         .flatten()
         .copied()
         .collect()
 }
 
-fn read(place: &Place) -> Result<Vec<u8>, Failure> {
-    match fs::read(&place.path) {
+fn read(shell_file: &ShellFile) -> Result<Vec<u8>, Failure> {
+    match fs::read(&shell_file.path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
-        read => read.map_err(|error| failed(place, &error)),
+        read => read.map_err(|error| update_error(shell_file, &error)),
     }
 }
 
 /// Replaces a file atomically, so that a full disk cannot leave a truncated startup file.
-fn write(place: &Place, text: &[u8]) -> Result<(), Failure> {
-    let written = || -> io::Result<()> {
+fn write(shell_file: &ShellFile, text: &[u8]) -> Result<(), Failure> {
+    let replace = || -> io::Result<()> {
         // Startup files are often symlinks; replace the target rather than the link.
-        let target = fs::canonicalize(&place.path).unwrap_or_else(|_| place.path.clone());
-        let folder = target.parent().unwrap_or_else(|| Path::new("."));
-        fs::create_dir_all(folder)?;
+        let target = fs::canonicalize(&shell_file.path).unwrap_or_else(|_| shell_file.path.clone());
+        let dir = target.parent().unwrap_or_else(|| Path::new("."));
+        fs::create_dir_all(dir)?;
         let mut name = target.file_name().unwrap_or_default().to_owned();
         name.push(format!(".{}.new", std::process::id()));
-        let new = folder.join(name);
+        let new = dir.join(name);
         let mut file = fs::File::create_new(&new)?;
-        let filled = file.write_all(text).and_then(|()| {
+        let result = file.write_all(text).and_then(|()| {
             if let Ok(old) = fs::metadata(&target) {
                 file.set_permissions(old.permissions())?;
             }
             file.sync_all()?;
             fs::rename(&new, &target)
         });
-        filled.inspect_err(|_| drop(fs::remove_file(&new)))
+        result.inspect_err(|_| drop(fs::remove_file(&new)))
     };
-    written().map_err(|error| failed(place, &error))
+    replace().map_err(|error| update_error(shell_file, &error))
 }
 
-fn failed(place: &Place, error: &io::Error) -> Failure {
-    Failure::new(format!("Error changing {}: {}", place.name, reason(error)))
+fn update_error(shell_file: &ShellFile, error: &io::Error) -> Failure {
+    Failure::new(format!("Error changing {}: {}", shell_file.name, reason(error)))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{quoted, without_line};
+    use super::{shell_quote, strip_completion_lines};
 
     #[test]
     fn strips_only_consul_completion_lines() {
         let text = b"alias a=b\ncomplete -C /usr/bin/consul consul\ncomplete -C /usr/bin/vault vault\n\xff";
-        assert_eq!(without_line(text), b"alias a=b\ncomplete -C /usr/bin/vault vault\n\xff");
+        assert_eq!(
+            strip_completion_lines(text),
+            b"alias a=b\ncomplete -C /usr/bin/vault vault\n\xff"
+        );
     }
 
     #[test]
     fn quotes_paths_for_the_shell() {
-        assert_eq!(quoted("/usr/bin/consul"), "/usr/bin/consul");
-        assert_eq!(quoted("/my bin/it's"), "'/my bin/it'\\''s'");
+        assert_eq!(shell_quote("/usr/bin/consul"), "/usr/bin/consul");
+        assert_eq!(shell_quote("/my bin/it's"), "'/my bin/it'\\''s'");
     }
 }

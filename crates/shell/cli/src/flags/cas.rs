@@ -4,20 +4,20 @@ use crate::client::Request;
 use crate::goflag::FlagSet;
 
 #[derive(Default)]
-pub(crate) struct Cas {
-    pub(crate) wanted: bool,
+pub(crate) struct CasFlags {
+    pub(crate) enabled: bool,
     pub(crate) index: u64,
 }
 
-impl Cas {
+impl CasFlags {
     /// Registers both flags, with `doc` as the help text of `-cas`.
     pub(crate) fn bind<'a>(&'a mut self, set: &mut FlagSet<'a>, doc: &'static str) {
-        set.switch(&mut self.wanted, "cas", doc);
+        set.switch(&mut self.enabled, "cas", doc);
         set.uint(&mut self.index, "modify-index", "Expected ModifyIndex, used with -cas.");
     }
 
     /// Adds the `cas` query parameter if `-cas` is set.
     pub(crate) fn apply<'a>(&self, request: Request<'a>) -> Request<'a> {
-        if self.wanted { request.query("cas", self.index.to_string()) } else { request }
+        if self.enabled { request.query("cas", self.index.to_string()) } else { request }
     }
 }

@@ -4,16 +4,16 @@ use syntax::pattern::Pattern;
 
 use crate::client::Request;
 use crate::goflag::FlagSet;
-use crate::report::{Doing, Failure};
+use crate::report::{Failure, ResultExt};
 
 #[derive(Default)]
-pub(crate) struct Filters {
+pub(crate) struct EventFilters {
     node: String,
     service: String,
     tag: String,
 }
 
-impl Filters {
+impl EventFilters {
     pub(crate) fn bind<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         let node = "Regular expression that selects agents by node name.";
         set.string(&mut self.node, "node", node);
@@ -23,10 +23,11 @@ impl Filters {
         set.string(&mut self.tag, "tag", tag);
     }
 
-    pub(crate) fn check(&self) -> Result<(), Failure> {
+    pub(crate) fn validate(&self) -> Result<(), Failure> {
         for (name, text) in [("node", &self.node), ("service", &self.service), ("tag", &self.tag)] {
-            Pattern::new(text)
-                .doing(&format!("Failed to compile {name} filter regexp: error parsing regexp"))?;
+            Pattern::new(text).context(&format!(
+                "Failed to compile {name} filter regexp: error parsing regexp"
+            ))?;
         }
         if !self.tag.is_empty() && self.service.is_empty() {
             return Err(Failure::new("Cannot provide tag filter without service filter."));

@@ -42,41 +42,41 @@ impl Target<'_> {
         }
     }
 
-    /// Parses `word` and stores it in the variable.
-    pub(super) fn set(&mut self, word: &str) -> Result<(), String> {
+    /// Parses `arg` and stores it in the variable.
+    pub(super) fn set(&mut self, arg: &str) -> Result<(), String> {
         match self {
-            Self::Switch(target) => **target = parse_bool(word).ok_or(PARSE_ERROR)?,
-            Self::Text(target) => word.clone_into(target),
-            Self::Optional(target) => **target = Some(word.to_owned()),
-            Self::Int(target) => **target = parse_int(word)?,
-            Self::Uint(target) => **target = parse_uint(word)?,
-            Self::Duration(target) => **target = parse_duration(word)?,
-            Self::OptionalSwitch(target) => **target = Some(parse_bool(word).ok_or(PARSE_ERROR)?),
-            Self::OptionalUint(target) => **target = Some(parse_uint(word)?),
-            Self::OptionalDuration(target) => **target = Some(parse_duration(word)?),
+            Self::Switch(target) => **target = parse_bool(arg).ok_or(PARSE_ERROR)?,
+            Self::Text(target) => arg.clone_into(target),
+            Self::Optional(target) => **target = Some(arg.to_owned()),
+            Self::Int(target) => **target = parse_int(arg)?,
+            Self::Uint(target) => **target = parse_uint(arg)?,
+            Self::Duration(target) => **target = parse_duration(arg)?,
+            Self::OptionalSwitch(target) => **target = Some(parse_bool(arg).ok_or(PARSE_ERROR)?),
+            Self::OptionalUint(target) => **target = Some(parse_uint(arg)?),
+            Self::OptionalDuration(target) => **target = Some(parse_duration(arg)?),
             Self::Pairs(target) => {
-                let (key, value) = word
+                let (key, value) = arg
                     .split_once('=')
-                    .ok_or_else(|| format!("Missing \"=\" value in argument: {word}"))?;
+                    .ok_or_else(|| format!("Missing \"=\" value in argument: {arg}"))?;
                 target.insert(key.to_owned(), value.to_owned());
             }
-            Self::List(target) => target.push(word.to_owned()),
+            Self::List(target) => target.push(arg.to_owned()),
         }
         Ok(())
     }
 }
 
-fn parse_duration(word: &str) -> Result<GoDuration, &'static str> {
-    word.parse().map_err(|_| PARSE_ERROR)
+fn parse_duration(arg: &str) -> Result<GoDuration, &'static str> {
+    arg.parse().map_err(|_| PARSE_ERROR)
 }
 
-fn parse_uint(word: &str) -> Result<u64, &'static str> {
-    let (radix, digits) = match word.as_bytes() {
-        [b'0', b'x' | b'X', ..] => (16, &word[2..]),
-        [b'0', b'b' | b'B', ..] => (2, &word[2..]),
-        [b'0', b'o' | b'O', ..] => (8, &word[2..]),
-        [b'0', _, ..] => (8, &word[1..]),
-        _ => (10, word),
+fn parse_uint(arg: &str) -> Result<u64, &'static str> {
+    let (radix, digits) = match arg.as_bytes() {
+        [b'0', b'x' | b'X', ..] => (16, &arg[2..]),
+        [b'0', b'b' | b'B', ..] => (2, &arg[2..]),
+        [b'0', b'o' | b'O', ..] => (8, &arg[2..]),
+        [b'0', _, ..] => (8, &arg[1..]),
+        _ => (10, arg),
     };
     if digits.is_empty() || !digits.chars().all(|digit| digit.is_digit(radix)) {
         return Err(PARSE_ERROR);
@@ -84,10 +84,10 @@ fn parse_uint(word: &str) -> Result<u64, &'static str> {
     u64::from_str_radix(digits, radix).map_err(|_| OUT_OF_RANGE)
 }
 
-fn parse_int(word: &str) -> Result<i64, &'static str> {
-    let (negative, digits) = match word.strip_prefix('-') {
+fn parse_int(arg: &str) -> Result<i64, &'static str> {
+    let (negative, digits) = match arg.strip_prefix('-') {
         Some(digits) => (true, digits),
-        None => (false, word.strip_prefix('+').unwrap_or(word)),
+        None => (false, arg.strip_prefix('+').unwrap_or(arg)),
     };
     let magnitude = i128::from(parse_uint(digits)?);
     i64::try_from(if negative { -magnitude } else { magnitude }).map_err(|_| OUT_OF_RANGE)

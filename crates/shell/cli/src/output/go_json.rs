@@ -51,8 +51,8 @@ mod tests {
     #[test]
     fn escaped_json_round_trips() {
         let value = json!(["<\u{2029}>&\\u003c", "plain"]);
-        let back: serde_json::Value =
+        let parsed: serde_json::Value =
             serde_json::from_str(&to_text(&value, Layout::Indented("    "))).unwrap();
-        assert_eq!(back, value);
+        assert_eq!(parsed, value);
     }
 }

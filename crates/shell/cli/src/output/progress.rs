@@ -12,13 +12,13 @@ use parking_lot::Mutex;
 pub(crate) struct Terminal(Option<Arc<Mutex<Screen>>>);
 
 struct Screen {
-    to: Box<dyn Write + Send>,
+    writer: Box<dyn Write + Send>,
     line: String,
 }
 
 impl Terminal {
-    pub(crate) fn new(to: Box<dyn Write + Send>) -> Self {
-        Self(Some(Arc::new(Mutex::new(Screen { to, line: String::new() }))))
+    pub(crate) fn new(writer: Box<dyn Write + Send>) -> Self {
+        Self(Some(Arc::new(Mutex::new(Screen { writer, line: String::new() }))))
     }
 
     /// Starts tracking a transfer of `total` bytes, if known.
@@ -37,8 +37,8 @@ impl Terminal {
         }
         let (width, end) = (screen.line.len(), if line.is_empty() { "\r" } else { "" });
         // A closed terminal must not abort the transfer.
-        drop(screen.to.write_all(format!("\r{line:width$}{end}").as_bytes()));
-        drop(screen.to.flush());
+        drop(screen.writer.write_all(format!("\r{line:width$}{end}").as_bytes()));
+        drop(screen.writer.flush());
         line.clone_into(&mut screen.line);
     }
 
@@ -47,7 +47,7 @@ impl Terminal {
     pub(crate) fn close(&self) {
         self.show("");
         if let Some(screen) = &self.0 {
-            screen.lock().to = Box::new(io::sink());
+            screen.lock().writer = Box::new(io::sink());
         }
     }
 }
@@ -79,24 +79,24 @@ impl Progress {
     }
 
     /// Replaces the progress line with a message about the next step.
-    pub(crate) fn finish(&self, next: &str) {
-        self.terminal.show(next);
+    pub(crate) fn finish(&self, message: &str) {
+        self.terminal.show(message);
     }
 
     /// Wraps a reader so that reads advance the progress.
-    pub(crate) fn reading(self, from: impl Read) -> impl Read {
-        Counted { from, progress: self }
+    pub(crate) fn wrap_reader(self, reader: impl Read) -> impl Read {
+        ProgressReader { reader, progress: self }
     }
 }
 
-struct Counted<R> {
-    from: R,
+struct ProgressReader<R> {
+    reader: R,
     progress: Progress,
 }
 
-impl<R: Read> Read for Counted<R> {
+impl<R: Read> Read for ProgressReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let length = self.from.read(buffer)?;
+        let length = self.reader.read(buffer)?;
         self.progress.advance(length);
         Ok(length)
     }

@@ -27,11 +27,11 @@ fn is_interpreted(c: char) -> bool {
     c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
-fn escape(text: &str, stays: fn(char) -> bool) -> String {
+fn escape(text: &str, preserve: fn(char) -> bool) -> String {
     let mut escaped = String::with_capacity(text.len());
     for c in text.chars() {
         match c {
-            c if !is_interpreted(c) || stays(c) => escaped.push(c),
+            c if !is_interpreted(c) || preserve(c) => escaped.push(c),
             '\n' => escaped.push_str("\\n"),
             '\r' => escaped.push_str("\\r"),
             '\t' => escaped.push_str("\\t"),

@@ -19,11 +19,14 @@ impl Interrupt {
     }
 
     /// Runs `work` to completion, or returns `None` if a signal arrives first.
-    pub(crate) async fn or<T>(&mut self, work: impl Future<Output = T>) -> Option<T> {
+    pub(crate) async fn run_until_interrupted<T>(
+        &mut self,
+        work: impl Future<Output = T>,
+    ) -> Option<T> {
         tokio::select! {
             biased;
             () = self.wait() => None,
-            done = work => Some(done),
+            output = work => Some(output),
         }
     }
 

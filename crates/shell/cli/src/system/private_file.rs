@@ -64,8 +64,9 @@ impl PrivateFile {
             ));
         }
         let stdout = File::from(io::stdout().as_fd().try_clone_to_owned()?);
-        let own = stdout.metadata()?;
-        let is_stdout = (own.dev(), own.ino()) == (target.dev(), target.ino());
+        let stdout_metadata = stdout.metadata()?;
+        let is_stdout =
+            (stdout_metadata.dev(), stdout_metadata.ino()) == (target.dev(), target.ino());
         let file = match is_stdout {
             true => stdout,
             false => OpenOptions::new().write(true).append(target.is_file()).open(path)?,

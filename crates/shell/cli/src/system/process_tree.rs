@@ -17,8 +17,8 @@ pub(crate) struct Process {
 impl Process {
     /// Returns the current process, or `None` if `/proc` is missing or belongs to another PID
     /// namespace, whose PIDs would refer to other processes.
-    pub(crate) fn own() -> Option<Self> {
-        Self::parse(&fs::read("/proc/self/stat").ok()?).filter(|own| own.id == getpid())
+    pub(crate) fn current() -> Option<Self> {
+        Self::parse(&fs::read("/proc/self/stat").ok()?).filter(|current| current.id == getpid())
     }
 
     /// Parses `PID (NAME) STATE PARENT GROUP SESSION …`. The name may contain any byte.
@@ -37,7 +37,9 @@ impl Process {
 
 /// Returns all descendants of a process, parents before their children.
 pub(crate) fn descendants(root: Pid) -> Vec<Process> {
-    let (Some(_), Ok(entries)) = (Process::own(), fs::read_dir("/proc")) else { return Vec::new() };
+    let (Some(_), Ok(entries)) = (Process::current(), fs::read_dir("/proc")) else {
+        return Vec::new();
+    };
     let mut children: BTreeMap<i32, Vec<Process>> = BTreeMap::new();
     for entry in entries.flatten() {
         let is_process = entry.file_name().as_encoded_bytes().iter().all(u8::is_ascii_digit);

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::run::{Run, failure, success};
-use crate::server::{Answer, Server};
+use crate::server::{MockResponse, MockServer};
 
 const ACCESSOR: &str = "94b12e1e-29fe-3f7b-ce97-cf4014fcc1d8";
 const POLICY: &str = "36e57907-f5e9-7ffe-863d-de8ee3532842";
@@ -39,7 +39,7 @@ fn token() -> Value {
     })
 }
 
-const PRINTED: &str = "\
+const TOKEN_OUTPUT: &str = "\
 AccessorID:       94b12e1e-29fe-3f7b-ce97-cf4014fcc1d8
 SecretID:         66fa7136-e69b-5281-be8c-b239b795a6e8
 Description:      cli
@@ -60,9 +60,9 @@ Templated Policies:
 
 #[test]
 fn policy_read_by_name_prints_hex_hash() {
-    let server = Server::start(vec![
-        Answer::get("/v1/acl/policy/name/cli-p", policy()),
-        Answer::new("GET", "/v1/acl/policy/name/absent", 404, "no"),
+    let server = MockServer::start(vec![
+        MockResponse::get("/v1/acl/policy/name/cli-p", policy()),
+        MockResponse::new("GET", "/v1/acl/policy/name/absent", 404, "no"),
     ]);
     let run = Run::against(&server);
     let expected = "\
@@ -87,40 +87,43 @@ key_prefix \"app/\" {
 
 #[test]
 fn token_create_sends_flag_values() {
-    let server = Server::start(vec![Answer::put("/v1/acl/token", token())]);
+    let server = MockServer::start(vec![MockResponse::put("/v1/acl/token", token())]);
     let line = "acl token create -description cli -policy-name cli-p -service-identity web \
                 -service-identity api:dc1,dc2 -node-identity n1:dc1 -templated-policy builtin/node \
                 -var name:n2 -expires-ttl 1h -local";
-    let made = Run::against(&server).consul(&line.split_whitespace().collect::<Vec<_>>());
-    assert_eq!(made, success(PRINTED));
-    let asked = server.asked()[0].json();
+    let outcome = Run::against(&server).consul(&line.split_whitespace().collect::<Vec<_>>());
+    assert_eq!(outcome, success(TOKEN_OUTPUT));
+    let request = server.requests()[0].json();
     let services = json!([
         {"ServiceName": "web"},
         {"ServiceName": "api", "Datacenters": ["dc1", "dc2"]},
     ]);
-    assert_eq!(asked["ServiceIdentities"], services);
+    assert_eq!(request["ServiceIdentities"], services);
     let templates = json!([{"TemplateName": "builtin/node", "TemplateVariables": {"name": "n2"}}]);
-    assert_eq!(asked["TemplatedPolicies"], templates);
-    assert_eq!(asked["ExpirationTTL"], json!(3_600_000_000_000_i64));
-    let nothing = Run::against(&server).consul(&["acl", "token", "create"]);
-    assert!(nothing.exit == 1 && nothing.stderr.contains("at least once"), "{nothing:?}");
+    assert_eq!(request["TemplatedPolicies"], templates);
+    assert_eq!(request["ExpirationTTL"], json!(3_600_000_000_000_i64));
+    let without_grants = Run::against(&server).consul(&["acl", "token", "create"]);
+    assert!(
+        without_grants.exit == 1 && without_grants.stderr.contains("at least once"),
+        "{without_grants:?}"
+    );
 }
 
 /// acl/A-38
 #[test]
 fn token_update_appends_and_keeps_other_fields() {
     let path = format!("/v1/acl/token/{ACCESSOR}");
-    let server = Server::start(vec![
-        Answer::get("/v1/acl/tokens", json!([token()])),
-        Answer::get(&path, token()),
-        Answer::put(&path, token()),
+    let server = MockServer::start(vec![
+        MockResponse::get("/v1/acl/tokens", json!([token()])),
+        MockResponse::get(&path, token()),
+        MockResponse::put(&path, token()),
     ]);
     let line = ["acl", "token", "update", "-accessor-id", "94b1", "-append-policy-name", "more"];
-    assert_eq!(Run::against(&server).consul(&line), success(PRINTED));
-    let asked = server.asked().last().unwrap().json();
-    assert_eq!(asked["Policies"], json!([{"ID": POLICY, "Name": "cli-p"}, {"Name": "more"}]));
+    assert_eq!(Run::against(&server).consul(&line), success(TOKEN_OUTPUT));
+    let request = server.requests().last().unwrap().json();
+    assert_eq!(request["Policies"], json!([{"ID": POLICY, "Name": "cli-p"}, {"Name": "more"}]));
     for field in ["ServiceIdentities", "NodeIdentities", "TemplatedPolicies"] {
-        assert_eq!(asked[field], token()[field]);
+        assert_eq!(request[field], token()[field]);
     }
 }
 
@@ -128,31 +131,32 @@ fn token_update_appends_and_keeps_other_fields() {
 fn prints_agent_warnings_for_auth_methods() {
     let stored = json!({"Name": "m", "Type": "jwt", "Config": {}});
     let path = "/v1/acl/auth-method";
-    let server = Server::start(vec![
-        Answer::put(path, stored.clone()).warning("set MaxTokenTTL"),
-        Answer::get(&format!("{path}/m"), stored.clone()),
-        Answer::put(&format!("{path}/m"), stored).warning("set MaxTokenTTL"),
+    let server = MockServer::start(vec![
+        MockResponse::put(path, stored.clone()).warning("set MaxTokenTTL"),
+        MockResponse::get(&format!("{path}/m"), stored.clone()),
+        MockResponse::put(&format!("{path}/m"), stored).warning("set MaxTokenTTL"),
     ]);
     for line in ["create -type jwt", "update"] {
         let line = format!("acl auth-method {line} -name m");
-        let made = Run::against(&server).consul(&line.split(' ').collect::<Vec<_>>());
-        assert_eq!((made.exit, &*made.stderr), (0, "Warning: set MaxTokenTTL\n"), "{line}");
+        let outcome = Run::against(&server).consul(&line.split(' ').collect::<Vec<_>>());
+        assert_eq!((outcome.exit, &*outcome.stderr), (0, "Warning: set MaxTokenTTL\n"), "{line}");
     }
 }
 
 #[test]
 fn json_uses_consul_field_order() {
-    let server = Server::start(vec![Answer::get("/v1/acl/token/self", token())]);
-    let own = Run::against(&server).consul(&["acl", "token", "read", "-self", "-format=json"]);
-    let begin = "{\n    \"CreateIndex\": 5,\n    \"ModifyIndex\": 5,\n    \"AccessorID\": ";
-    assert!(own.exit == 0 && own.stdout.starts_with(begin), "{own:?}");
+    let server = MockServer::start(vec![MockResponse::get("/v1/acl/token/self", token())]);
+    let outcome = Run::against(&server).consul(&["acl", "token", "read", "-self", "-format=json"]);
+    let expected_start =
+        "{\n    \"CreateIndex\": 5,\n    \"ModifyIndex\": 5,\n    \"AccessorID\": ";
+    assert!(outcome.exit == 0 && outcome.stdout.starts_with(expected_start), "{outcome:?}");
 }
 
 #[test]
 fn login_writes_secret_to_owner_only_file() {
-    let server = Server::start(vec![
-        Answer::post("/v1/acl/login", token()),
-        Answer::new("POST", "/v1/acl/logout", 200, ""),
+    let server = MockServer::start(vec![
+        MockResponse::post("/v1/acl/login", token()),
+        MockResponse::new("POST", "/v1/acl/logout", 200, ""),
     ]);
     let directory = tempfile::tempdir().unwrap();
     std::fs::write(directory.path().join("bearer"), "jwt\n").unwrap();
@@ -168,9 +172,12 @@ fn login_writes_secret_to_owner_only_file() {
         use std::os::unix::fs::PermissionsExt;
         assert_eq!(std::fs::metadata(&sink).unwrap().permissions().mode() & 0o777, 0o600);
     }
-    let asked = &server.asked()[0];
-    assert_eq!(asked.json(), json!({"AuthMethod": "m", "BearerToken": "jwt", "Meta": {"a": "b"}}));
-    assert_eq!(asked.headers.get("x-consul-token"), None);
+    let request = &server.requests()[0];
+    assert_eq!(
+        request.json(),
+        json!({"AuthMethod": "m", "BearerToken": "jwt", "Meta": {"a": "b"}})
+    );
+    assert_eq!(request.headers.get("x-consul-token"), None);
     assert_eq!(run.consul(&["logout", "-token-file", "sink"]), success(""));
     let missing = run.consul(&["login", "-method", "m", "-token-sink-file", "sink"]);
     assert_eq!(missing, failure(1, "Missing required '-bearer-token-file' flag\n"));
@@ -179,30 +186,30 @@ fn login_writes_secret_to_owner_only_file() {
 #[test]
 fn previews_templated_policy_from_file() {
     let preview = "/v1/acl/templated-policy/preview/builtin/service";
-    let server = Server::start(vec![Answer::post(preview, policy())]);
+    let server = MockServer::start(vec![MockResponse::post(preview, policy())]);
     let directory = tempfile::tempdir().unwrap();
     let text = "TemplatedPolicy \"builtin/service\" {\n  Name = \"api\"\n}\n";
     std::fs::write(directory.path().join("t.hcl"), text).unwrap();
     let run = Run::against(&server).directory(directory.path().to_owned());
-    let shown = run.consul(&["acl", "templated-policy", "preview", "-file", "t.hcl"]);
-    assert_eq!(shown.exit, 0, "{shown:?}");
-    assert_eq!(server.asked()[0].json(), json!({"Name": "api"}));
+    let outcome = run.consul(&["acl", "templated-policy", "preview", "-file", "t.hcl"]);
+    assert_eq!(outcome.exit, 0, "{outcome:?}");
+    assert_eq!(server.requests()[0].json(), json!({"Name": "api"}));
 }
 
 #[test]
 fn missing_flag_error_omits_help_page() {
-    let server = Server::start(Vec::new());
-    let said = Run::against(&server).consul(&["acl", "policy", "create"]);
-    assert_eq!((said.exit, &*said.stderr), (1, "Missing required '-name' flag\n"));
+    let server = MockServer::start(Vec::new());
+    let outcome = Run::against(&server).consul(&["acl", "policy", "create"]);
+    assert_eq!((outcome.exit, &*outcome.stderr), (1, "Missing required '-name' flag\n"));
 }
 
 #[test]
 fn accepts_builtin_policy_name_as_id() {
-    let server = Server::start(vec![Answer::put("/v1/acl/role", json!({"Name": "r"}))]);
+    let server = MockServer::start(vec![MockResponse::put("/v1/acl/role", json!({"Name": "r"}))]);
     let ids = ["-policy-id=global-management", "-policy-id=builtin/global-read-only"];
     let outcome =
         Run::against(&server).consul(&["acl", "role", "create", "-name=r", ids[0], ids[1]]);
     assert_eq!(outcome.exit, 0, "{outcome:?}");
     let link = |last: u8| json!({"ID": format!("00000000-0000-0000-0000-00000000000{last}")});
-    assert_eq!(server.asked()[0].json()["Policies"], json!([link(1), link(2)]));
+    assert_eq!(server.requests()[0].json()["Policies"], json!([link(1), link(2)]));
 }

@@ -2,14 +2,14 @@
 
 use serde_json::json;
 
-use crate::run::{Outcome, Run, Scratch, failure, success};
-use crate::server::{Answer, Server};
+use crate::run::{Outcome, Run, ScratchDir, failure, success};
+use crate::server::{MockResponse, MockServer};
 
 const INTENTION: &str = "Kind = \"service-intentions\"\nName = \"backend-service\"\nSources = [ { \
                          Name = \"frontend-service\", Peer = \"cluster-02\", Action = \"allow\" } ]";
 
-fn write(exports: Answer) -> Outcome {
-    let server = Server::start(vec![Answer::put("/v1/config", true), exports]);
+fn write(exports: MockResponse) -> Outcome {
+    let server = MockServer::start(vec![MockResponse::put("/v1/config", true), exports]);
     Run::against(&server).stdin(INTENTION).consul(&["config", "write", "-"])
 }
 
@@ -17,7 +17,7 @@ fn write(exports: Answer) -> Outcome {
 fn warns_if_intention_source_peer_lacks_export() {
     let path = "/v1/config/exported-services/default";
     let exports = |service: &str, peer: &str| {
-        Answer::get(
+        MockResponse::get(
             path,
             json!({
                 "Kind": "exported-services", "Name": "default", "Hash": 7, "CreateIndex": 1,
@@ -29,30 +29,30 @@ fn warns_if_intention_source_peer_lacks_export() {
     assert_eq!(write(exports("backend-service", "cluster-02")), written());
     assert_eq!(write(exports("*", "cluster-02")), written());
     assert_eq!(
-        write(Answer::new("GET", path, 500, "no")),
+        write(MockResponse::new("GET", path, 500, "no")),
         written(),
         "a failed lookup yields no warning"
     );
-    let remarked = |reason: &str| Outcome {
+    let with_warning = |reason: &str| Outcome {
         stderr: format!("Warning: backend-service is not exported to cluster-02 ({reason})\n"),
         ..written()
     };
-    let other = remarked("exported-services/default has: service-name");
+    let other = with_warning("exported-services/default has: service-name");
     assert_eq!(write(exports("service-name", "cluster-02")), other);
-    let other_peer = remarked("exported-services/default has: backend-service");
+    let other_peer = with_warning("exported-services/default has: backend-service");
     assert_eq!(write(exports("backend-service", "cluster-03")), other_peer);
-    let none = remarked("there is no entry exported-services/default");
-    assert_eq!(write(Answer::new("GET", path, 404, "")), none);
+    let none = with_warning("there is no entry exported-services/default");
+    assert_eq!(write(MockResponse::new("GET", path, 404, "")), none);
 }
 
 #[test]
 fn typographic_quote_error_names_the_file() {
-    let scratch = Scratch::new("config-quotes");
+    let scratch = ScratchDir::new("config-quotes");
     scratch.write("smart.hcl", "Kind = “service-intentions”\n");
-    let server = Server::start(Vec::new());
+    let server = MockServer::start(Vec::new());
     let run = Run::against(&server).directory(scratch.path());
-    let said = "Failed to decode config entry input: smart.hcl:1:8: illegal char: “ is a \
+    let message = "Failed to decode config entry input: smart.hcl:1:8: illegal char: “ is a \
                 typographic quote; write \"\n";
-    assert_eq!(run.consul(&["config", "write", "smart.hcl"]), failure(1, said));
-    assert_eq!(run.consul(&["config", "delete", "-filename=smart.hcl"]), failure(1, said));
+    assert_eq!(run.consul(&["config", "write", "smart.hcl"]), failure(1, message));
+    assert_eq!(run.consul(&["config", "delete", "-filename=smart.hcl"]), failure(1, message));
 }

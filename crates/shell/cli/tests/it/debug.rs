@@ -6,17 +6,17 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use crate::run::{Run, Scratch};
-use crate::server::{Answer, Server};
+use crate::run::{Run, ScratchDir};
+use crate::server::{MockResponse, MockServer};
 
 #[test]
 fn captures_targets_into_one_archive() {
-    let server = Server::start(vec![
-        Answer::get("/v1/agent/self", json!({ "Config": { "Version": "1.22.0" } })),
-        Answer::get("/v1/peering/doctor/", json!([{ "Verdict": "OK" }])),
-        Answer::get("/v1/agent/metrics", json!({ "Gauges": [] })),
+    let server = MockServer::start(vec![
+        MockResponse::get("/v1/agent/self", json!({ "Config": { "Version": "1.22.0" } })),
+        MockResponse::get("/v1/peering/doctor/", json!([{ "Verdict": "OK" }])),
+        MockResponse::get("/v1/agent/metrics", json!({ "Gauges": [] })),
     ]);
-    let scratch = Scratch::new("debug");
+    let scratch = ScratchDir::new("debug");
     let run = Run::against(&server).directory(scratch.path());
     let line = [
         "debug",
@@ -30,12 +30,15 @@ fn captures_targets_into_one_archive() {
     let outcome = run.consul(&line);
     assert!(outcome.stdout.ends_with("Saved debug archive: fault.tar.gz\n"), "{outcome:?}");
     assert!(outcome.stderr.contains("Static capture failed"), "{outcome:?}");
-    let asked = server.lines().len();
-    let again = run.consul(&line);
-    assert!(again.stderr.contains("could not create fault.tar.gz: File exists"), "{again:?}");
+    let request_count = server.request_lines().len();
+    let second_run = run.consul(&line);
+    assert!(
+        second_run.stderr.contains("could not create fault.tar.gz: File exists"),
+        "{second_run:?}"
+    );
     assert_eq!(
-        server.lines().len(),
-        asked + 1,
+        server.request_lines().len(),
+        request_count + 1,
         "nothing is captured if the archive cannot be created"
     );
     let archive = scratch.path().join("fault.tar.gz");
@@ -54,46 +57,51 @@ fn captures_targets_into_one_archive() {
 
 #[test]
 fn profiles_use_consul_names_and_require_pprof_access() {
-    let own = || Answer::get("/v1/agent/self", json!({ "Config": { "Version": "1.22.0" } }));
-    let first = |status| Answer::new("GET", "/debug/pprof/cmdline", status, "");
-    let profile = |name: &str| Answer::bytes("GET", &format!("/debug/pprof/{name}"), b"\x1f\x8b");
-    let mut answers = ["profile", "trace", "heap", "goroutine"].map(profile).to_vec();
-    answers.extend([own(), first(200)]);
-    let server = Server::start(answers);
-    let scratch = Scratch::new("debug-profiles");
+    let agent_self =
+        || MockResponse::get("/v1/agent/self", json!({ "Config": { "Version": "1.22.0" } }));
+    let cmdline_probe = |status| MockResponse::new("GET", "/debug/pprof/cmdline", status, "");
+    let profile =
+        |name: &str| MockResponse::bytes("GET", &format!("/debug/pprof/{name}"), b"\x1f\x8b");
+    let mut responses = ["profile", "trace", "heap", "goroutine"].map(profile).to_vec();
+    responses.extend([agent_self(), cmdline_probe(200)]);
+    let server = MockServer::start(responses);
+    let scratch = ScratchDir::new("debug-profiles");
     let run = Run::against(&server).directory(scratch.path());
     let line = ["debug", "-capture=pprof", "-duration=20ms", "-output=p", "-archive=false"];
     let outcome = run.consul(&line);
     assert_eq!((outcome.exit, &*outcome.stderr), (0, ""), "{outcome:?}");
-    let folder = scratch.path().join("p");
-    let names = |folder: &std::path::Path| {
-        let files = std::fs::read_dir(folder).unwrap();
+    let dir = scratch.path().join("p");
+    let names = |dir: &std::path::Path| {
+        let files = std::fs::read_dir(dir).unwrap();
         let mut files: Vec<_> = files.map(|file| file.unwrap().file_name()).collect();
         files.sort();
         files.into_iter().map(|name| name.into_string().unwrap()).collect::<Vec<_>>()
     };
-    let all = names(&folder);
+    let all = names(&dir);
     assert_eq!(all[1..], ["index.json", "profile.prof", "trace.out"]);
     // The first entry is the timestamped directory.
-    assert_eq!(names(&folder.join(&all[0])), ["goroutine.prof", "heap.prof"]);
-    assert!(server.lines().contains(&"GET /debug/pprof/profile?seconds=1".to_owned()));
+    assert_eq!(names(&dir.join(&all[0])), ["goroutine.prof", "heap.prof"]);
+    assert!(server.request_lines().contains(&"GET /debug/pprof/profile?seconds=1".to_owned()));
 
-    for (status, what_to_do) in
-        [(404, "Set enable_debug to true"), (403, "The token needs operator = ")]
+    for (status, hint) in [(404, "Set enable_debug to true"), (403, "The token needs operator = ")]
     {
-        let server = Server::start(vec![own(), first(status)]);
+        let server = MockServer::start(vec![agent_self(), cmdline_probe(status)]);
         let run = Run::against(&server).directory(scratch.path());
         let output = format!("-output=refused-{status}");
         let outcome = run.consul(&["debug", "-capture=pprof", "-duration=0s", &output]);
-        let warning = format!("[WARN] Unable to capture pprof. {what_to_do}");
+        let warning = format!("[WARN] Unable to capture pprof. {hint}");
         assert!(outcome.stderr.starts_with(&warning), "{outcome:?}");
-        assert_eq!((outcome.exit, server.lines().len()), (0, 2));
+        assert_eq!((outcome.exit, server.request_lines().len()), (0, 2));
     }
 
     // A failed profile does not affect the others.
-    let mut answers = ["trace", "heap", "goroutine"].map(profile).to_vec();
-    answers.extend([own(), first(200), Answer::new("GET", "/debug/pprof/profile", 500, "busy")]);
-    let server = Server::start(answers);
+    let mut responses = ["trace", "heap", "goroutine"].map(profile).to_vec();
+    responses.extend([
+        agent_self(),
+        cmdline_probe(200),
+        MockResponse::new("GET", "/debug/pprof/profile", 500, "busy"),
+    ]);
+    let server = MockServer::start(responses);
     let run = Run::against(&server).directory(scratch.path());
     let line = ["debug", "-capture=pprof", "-duration=20ms", "-output=q", "-archive=false"];
     let outcome = run.consul(&line);
@@ -105,11 +113,11 @@ fn profiles_use_consul_names_and_require_pprof_access() {
 
 #[test]
 fn ends_on_time_when_agent_is_slower_than_interval() {
-    let server = Server::start(vec![
-        Answer::get("/v1/agent/self", json!({ "Config": { "Version": "1.22.0" } })),
-        Answer::get("/v1/agent/metrics", json!({ "Gauges": [] })),
+    let server = MockServer::start(vec![
+        MockResponse::get("/v1/agent/self", json!({ "Config": { "Version": "1.22.0" } })),
+        MockResponse::get("/v1/agent/metrics", json!({ "Gauges": [] })),
     ]);
-    let scratch = Scratch::new("debug-interval");
+    let scratch = ScratchDir::new("debug-interval");
     let run = Run::against(&server).directory(scratch.path());
     let (done, ended) = mpsc::channel();
     std::thread::spawn(move || {

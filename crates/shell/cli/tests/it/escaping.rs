@@ -4,7 +4,7 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::{Value, json};
 
 use crate::run::{Run, success};
-use crate::server::{Answer, Server};
+use crate::server::{MockResponse, MockServer};
 
 const NAME: &str = "x\x1b[2J\x07\u{9b}\nforged";
 const ESCAPED: &str = r"x\u001b[2J\u0007\u009b\nforged";
@@ -35,7 +35,7 @@ fn escapes_control_characters_in_tables_and_messages() {
         ("namespace list", "/v1/namespaces", named),
     ];
     for (command, path, body) in cases {
-        let server = Server::start(vec![Answer::get(path, body)]);
+        let server = MockServer::start(vec![MockResponse::get(path, body)]);
         let outcome = Run::against(&server).consul(&command.split(' ').collect::<Vec<_>>());
         assert!(outcome.stdout.contains(ESCAPED), "{command}: {outcome:?}");
         let is_raw = outcome.stdout.contains(['\x1b', '\x07', '\u{9b}']);
@@ -45,16 +45,17 @@ fn escapes_control_characters_in_tables_and_messages() {
 
 #[test]
 fn escapes_agent_error_messages() {
-    let server = Server::start(vec![Answer::new("GET", "/v1/catalog/services", 500, "a\x1b[2J")]);
+    let server =
+        MockServer::start(vec![MockResponse::new("GET", "/v1/catalog/services", 500, "a\x1b[2J")]);
     let outcome = Run::against(&server).consul(&["catalog", "services"]);
     assert!(outcome.stderr.contains(r"(a\u001b[2J)"), "{outcome:?}");
 }
 
 #[test]
 fn kv_keys_and_values_stay_raw() {
-    let server = Server::start(vec![
-        Answer::get("/v1/kv/k", json!([{"Key": "k", "Value": STANDARD.encode(NAME)}])),
-        Answer::get("/v1/kv/dir", json!([NAME])),
+    let server = MockServer::start(vec![
+        MockResponse::get("/v1/kv/k", json!([{"Key": "k", "Value": STANDARD.encode(NAME)}])),
+        MockResponse::get("/v1/kv/dir", json!([NAME])),
     ]);
     let (run, raw) = (Run::against(&server), success(&format!("{NAME}\n")));
     assert_eq!(run.consul(&["kv", "get", "k"]), raw);

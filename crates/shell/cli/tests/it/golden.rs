@@ -3,18 +3,18 @@
 //! `tests/data` holds the recordings, without help pages. The mock agent's responses come from the
 //! HTTP steps of the same recording. Responses to writes were not recorded and are scripted.
 
-mod answers;
+mod responses;
 mod transcript;
 
 use std::path::Path;
 
-use self::answers::answers;
+use self::responses::mock_responses;
 use self::transcript::{Command, Recording, Step};
-use crate::run::{Outcome, Run, Scratch};
-use crate::server::Server;
+use crate::run::{Outcome, Run, ScratchDir};
+use crate::server::MockServer;
 
 /// Returns the expected outcome of commands that intentionally differ from Consul.
-fn departure(command: &Command) -> Option<Outcome> {
+fn intentional_difference(command: &Command) -> Option<Outcome> {
     let line = command.line();
     if line.contains("-name x extra") {
         // We warn about a stray argument.
@@ -44,7 +44,7 @@ fn departure(command: &Command) -> Option<Outcome> {
 }
 
 /// Sorts metadata before comparing, since Go prints maps in random order.
-fn canonical(command: &Command, outcome: Outcome) -> Outcome {
+fn normalize(command: &Command, outcome: Outcome) -> Outcome {
     let lines: Vec<String> = match command.line().as_str() {
         line if line.starts_with("peering read") => {
             let mut lines: Vec<String> = outcome.stdout.split('\n').map(str::to_owned).collect();
@@ -72,7 +72,7 @@ fn canonical(command: &Command, outcome: Outcome) -> Outcome {
 /// Replays a set of recordings and returns the number of commands compared.
 fn replay(set: &str, names: &[(&str, &str)]) -> usize {
     let data = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data");
-    let scratch = Scratch::new(set);
+    let scratch = ScratchDir::new(set);
     for file in std::fs::read_dir(data.join("files")).unwrap() {
         let path = file.unwrap().path();
         let mut text = std::fs::read_to_string(&path).unwrap();
@@ -83,26 +83,31 @@ fn replay(set: &str, names: &[(&str, &str)]) -> usize {
     }
     let recording = Recording::read(&data.join(set));
     let mut compared = 0;
-    let mut wrong = Vec::new();
-    for (at, step) in recording.steps.iter().enumerate() {
+    let mut mismatches = Vec::new();
+    for (position, step) in recording.steps.iter().enumerate() {
         let Step::Command(command) = step else { continue };
-        let server = Server::start(answers(&recording, at, command));
+        let server = MockServer::start(mock_responses(&recording, position, command));
         let run = Run::against(&server).directory(scratch.path());
         let words: Vec<&str> = command.words.iter().map(String::as_str).collect();
-        let ours = canonical(command, run.consul(&words));
-        let expected = departure(command).unwrap_or_else(|| command.expected());
-        let expected = canonical(command, expected);
+        let actual = normalize(command, run.consul(&words));
+        let expected = intentional_difference(command).unwrap_or_else(|| command.expected());
+        let expected = normalize(command, expected);
         compared += 1;
-        if ours != expected {
+        if actual != expected {
             let line = command.line();
-            wrong.push(format!(
-                "{} $ consul {line}\n expected {expected:#?}\n actual {ours:#?}\n requests {:?}",
+            mismatches.push(format!(
+                "{} $ consul {line}\n expected {expected:#?}\n actual {actual:#?}\n requests {:?}",
                 command.chapter,
-                server.lines()
+                server.request_lines()
             ));
         }
     }
-    assert!(wrong.is_empty(), "{} of {compared} differ:\n{}", wrong.len(), wrong.join("\n\n"));
+    assert!(
+        mismatches.is_empty(),
+        "{} of {compared} differ:\n{}",
+        mismatches.len(),
+        mismatches.join("\n\n")
+    );
     compared
 }
 

@@ -20,7 +20,7 @@ fn no_command_lists_commands_on_stderr() {
 
 #[test]
 fn typos_get_one_line_error_with_suggestion() {
-    for (line, exit, said) in [
+    for (line, exit, message) in [
         (&["perring", "list"][..], 127, "unknown command \"perring\"; did you mean peering?"),
         (&["nosuch", "-h"], 127, "unknown command \"nosuch\"; run `consul -h` for a list"),
         (&["peering", "lst"], 1, "unknown command \"peering lst\"; did you mean peering list?"),
@@ -45,7 +45,7 @@ fn typos_get_one_line_error_with_suggestion() {
             "Missing the required -name flag; did you mean -name cluster-x?",
         ),
     ] {
-        assert_eq!(consul(line), (exit, String::new(), format!("{said}\n")), "{line:?}");
+        assert_eq!(consul(line), (exit, String::new(), format!("{message}\n")), "{line:?}");
     }
     assert_eq!(consul(&["intention", "check", "-nosuch"]).0, 2);
     assert_eq!(consul(&["intention", "match", "-nosuch"]).0, 2);
@@ -67,9 +67,10 @@ fn help_flag_prints_to_stdout_and_succeeds() {
         let (exit, stdout, stderr) = consul(line);
         assert_eq!((exit, stderr.as_str()), (0, ""));
         assert!(stdout.starts_with("Usage: consul peering list [options]\n\n  "), "{stdout}");
-        let own = stdout.find("\nCommand Options\n\n  -format=<string>\n     ").unwrap();
-        let shared = stdout.find("\nHTTP API Options\n\n  -ca-file=<value>\n     ").unwrap();
-        assert!(own < shared, "command options should come first: {stdout}");
+        let command_options =
+            stdout.find("\nCommand Options\n\n  -format=<string>\n     ").unwrap();
+        let http_options = stdout.find("\nHTTP API Options\n\n  -ca-file=<value>\n     ").unwrap();
+        assert!(command_options < http_options, "command options should come first: {stdout}");
         assert!(stdout.ends_with(".\n") && !stdout.ends_with("\n\n"));
     }
 }
@@ -110,13 +111,13 @@ fn rejects_flags_before_the_command() {
 
 #[test]
 fn reports_unimplemented_commands() {
-    for (line, named) in [
+    for (line, command) in [
         (&["connect", "envoy"][..], "connect envoy"),
         (&["troubleshoot", "proxy", "-h"], "troubleshoot"),
     ] {
         let (exit, stdout, stderr) = consul(line);
         assert_eq!((exit, stdout.as_str()), (127, ""));
-        let text = format!("`consul {named}` is not part of this version of Proconsul yet.\n");
+        let text = format!("`consul {command}` is not part of this version of Proconsul yet.\n");
         assert_eq!(stderr, text);
     }
 }

@@ -10,13 +10,13 @@ use rustls::pki_types::PrivateKeyDer;
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use serde_json::json;
 
-use crate::run::{Run, Scratch, failure, success};
-use crate::server::{Answer, Server};
+use crate::run::{Run, ScratchDir, failure, success};
+use crate::server::{MockResponse, MockServer};
 
 const NO_PEERINGS: &str = "There are no peering connections.\n";
 
-fn list_server() -> Server {
-    Server::start(vec![Answer::get("/v1/peerings", json!([]))])
+fn list_server() -> MockServer {
+    MockServer::start(vec![MockResponse::get("/v1/peerings", json!([]))])
 }
 
 #[test]
@@ -24,12 +24,13 @@ fn token_is_sent_only_in_header() {
     let server = list_server();
     let run = Run::against(&server).variable("CONSUL_HTTP_TOKEN", "s3cret");
     assert_eq!(run.consul(&["peering", "list"]), success(NO_PEERINGS));
-    let asked = server.asked();
-    assert_eq!(asked[0].headers["x-consul-token"], "s3cret");
-    assert_eq!(asked[0].line, "GET /v1/peerings?details=");
+    let requests = server.requests();
+    assert_eq!(requests[0].headers["x-consul-token"], "s3cret");
+    assert_eq!(requests[0].line, "GET /v1/peerings?details=");
     // The token does not appear in errors either.
-    let refused = Server::start(vec![Answer::new("GET", "/v1/peerings", 403, "Permission denied")]);
-    let outcome = Run::against(&refused).consul(&["peering", "list", "-token=s3cret"]);
+    let denying_server =
+        MockServer::start(vec![MockResponse::new("GET", "/v1/peerings", 403, "Permission denied")]);
+    let outcome = Run::against(&denying_server).consul(&["peering", "list", "-token=s3cret"]);
     let text = "Error listing peerings: Unexpected response code: 403 (Permission denied)\n";
     assert_eq!(outcome, failure(1, text));
     let outcome =
@@ -41,16 +42,17 @@ fn token_is_sent_only_in_header() {
 fn auth_headers_are_sent_only_when_configured() {
     let server = list_server();
     Run::against(&server).consul(&["peering", "list"]);
-    let headers = &server.asked()[0].headers;
+    let headers = &server.requests()[0].headers;
     assert!(!headers.contains_key("x-consul-token") && !headers.contains_key("authorization"));
     let run = Run::against(&server).variable("CONSUL_HTTP_AUTH", "me:pass");
     run.consul(&["peering", "list"]);
-    assert_eq!(server.asked()[1].headers["authorization"], "Basic bWU6cGFzcw==");
+    assert_eq!(server.requests()[1].headers["authorization"], "Basic bWU6cGFzcw==");
 }
 
 #[test]
 fn shared_flags_become_query_parameters() {
-    let server = Server::start(vec![Answer::get("/v1/catalog/services", json!({ "a": [] }))]);
+    let server =
+        MockServer::start(vec![MockResponse::get("/v1/catalog/services", json!({ "a": [] }))]);
     let line = [
         "catalog",
         "services",
@@ -63,7 +65,7 @@ fn shared_flags_become_query_parameters() {
     ];
     assert_eq!(Run::against(&server).consul(&line), success("a\n"));
     assert_eq!(
-        server.lines(),
+        server.request_lines(),
         ["GET /v1/catalog/services?dc=dc2&node-meta=a%3Ab+c&ns=n&partition=p&stale="]
     );
 }
@@ -105,7 +107,7 @@ fn closed_connection_is_reported_as_eof() {
 
 #[test]
 fn address_path_prefix_is_prepended() {
-    let server = Server::start(vec![Answer::get("/proxy/v1/peerings", json!([]))]);
+    let server = MockServer::start(vec![MockResponse::get("/proxy/v1/peerings", json!([]))]);
     let address = format!("http://{}/proxy/", server.address);
     let outcome = Run::default().consul(&["peering", "list", "-http-addr", &address]);
     assert_eq!(outcome, success(NO_PEERINGS));
@@ -113,12 +115,12 @@ fn address_path_prefix_is_prepended() {
 
 #[test]
 fn connects_over_unix_socket() {
-    let scratch = Scratch::new("socket");
+    let scratch = ScratchDir::new("socket");
     let path = scratch.path().join("consul.sock");
     let listener = UnixListener::bind(&path).unwrap();
     let server = std::thread::spawn(move || {
         let (mut stream, _) = listener.accept().unwrap();
-        answer_empty_list(&mut stream)
+        serve_empty_list(&mut stream)
     });
     let address = format!("unix://{}", path.display());
     let outcome =
@@ -128,7 +130,7 @@ fn connects_over_unix_socket() {
 }
 
 /// Reads one request, responds with `[]`, and returns the request.
-fn answer_empty_list(stream: &mut (impl Read + Write)) -> String {
+fn serve_empty_list(stream: &mut (impl Read + Write)) -> String {
     let mut request = Vec::new();
     let mut buffer = [0; 1024];
     while !request.ends_with(b"\r\n\r\n") {
@@ -146,7 +148,7 @@ fn reports_invalid_addresses_and_responses() {
         |address: &str| Run::default().consul(&["peering", "list", "-http-addr", address]).stderr;
     assert_eq!(list("ftp://x"), "Error connecting to Consul agent: Unknown protocol scheme: ftp\n");
     assert!(!list("http://me:s3cret@x:1").contains("s3cret"));
-    let server = Server::start(vec![Answer::new("GET", "/v1/peerings", 200, "<html>")]);
+    let server = MockServer::start(vec![MockResponse::new("GET", "/v1/peerings", 200, "<html>")]);
     let text = list(&server.address);
     assert!(
         text.starts_with("Error listing peerings: unexpected response from the agent"),
@@ -196,7 +198,7 @@ fn https_server(connections: usize) -> (u16, String) {
             let mut stream = StreamOwned::new(session, stream);
             // A client that does not trust the certificate ends the handshake.
             if stream.conn.complete_io(&mut stream.sock).is_ok() {
-                answer_empty_list(&mut stream);
+                serve_empty_list(&mut stream);
             }
         }
     });
@@ -206,7 +208,7 @@ fn https_server(connections: usize) -> (u16, String) {
 #[test]
 fn https_with_a_ca_file_and_a_server_name() {
     let (port, pem) = https_server(1);
-    let scratch = Scratch::new("https");
+    let scratch = ScratchDir::new("https");
     scratch.write("ca.pem", &pem);
     let run = Run::default()
         .directory(scratch.path())
@@ -219,7 +221,7 @@ fn https_with_a_ca_file_and_a_server_name() {
 #[test]
 fn https_with_a_directory_of_cas() {
     let (port, pem) = https_server(1);
-    let scratch = Scratch::new("https-directory");
+    let scratch = ScratchDir::new("https-directory");
     scratch.write("ca.pem", &pem);
     scratch.write("notes.txt", "not a certificate");
     let address = format!("127.0.0.1:{port}");
@@ -236,7 +238,7 @@ fn https_rejects_untrusted_certificates_by_default() {
     let (port, pem) = https_server(3);
     let address = format!("https://127.0.0.1:{port}");
     let line = ["peering", "list", "-http-addr", &address];
-    let scratch = Scratch::new("https-distrust");
+    let scratch = ScratchDir::new("https-distrust");
     scratch.write("ca.pem", &pem);
     // First an untrusted CA, then a server name that the certificate lacks.
     let start = format!("Error listing peerings: Get \"{address}/v1/peerings?details=\": tls: ");

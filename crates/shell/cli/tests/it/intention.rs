@@ -2,11 +2,11 @@
 
 use serde_json::json;
 
-use crate::run::{Run, Scratch, failure, success};
-use crate::server::{Answer, Server};
+use crate::run::{Run, ScratchDir, failure, success};
+use crate::server::{MockResponse, MockServer};
 
-const EXACT: &str = "/v1/connect/intentions/exact";
-const ALL: &str = "/v1/connect/intentions";
+const EXACT_PATH: &str = "/v1/connect/intentions/exact";
+const INTENTIONS_PATH: &str = "/v1/connect/intentions";
 
 fn intention(run: &Run, line: &[&str]) -> crate::run::Outcome {
     run.consul(&[&["intention"], line].concat())
@@ -14,7 +14,7 @@ fn intention(run: &Run, line: &[&str]) -> crate::run::Outcome {
 
 #[test]
 fn creates_intention() {
-    let server = Server::start(vec![Answer::post(ALL, json!({ "ID": "x" }))]);
+    let server = MockServer::start(vec![MockResponse::post(INTENTIONS_PATH, json!({ "ID": "x" }))]);
     let run = Run::against(&server);
     let outcome = intention(&run, &["create", "-deny", "-meta", "a=b", "web", "n/db"]);
     assert_eq!(outcome, success("Created: web => n/db (deny)\n"));
@@ -22,7 +22,7 @@ fn creates_intention() {
         "SourceType": "consul", "Action": "deny", "SourceName": "web", "DestinationName": "db",
         "DestinationNS": "n", "Meta": { "a": "b" },
     });
-    assert_eq!(server.asked()[0].json(), body);
+    assert_eq!(server.requests()[0].json(), body);
     for (line, text) in [
         (&["create", "web"][..], "Error: Must specify two arguments: source and destination"),
         (&["create", "-allow", "-deny", "a", "b"], "Only one of -allow or -deny may be specified."),
@@ -37,8 +37,8 @@ fn creates_intention() {
 
 #[test]
 fn creates_intentions_from_files() {
-    let server = Server::start(vec![Answer::post(ALL, json!({ "ID": "x" }))]);
-    let scratch = Scratch::new("intentions");
+    let server = MockServer::start(vec![MockResponse::post(INTENTIONS_PATH, json!({ "ID": "x" }))]);
+    let scratch = ScratchDir::new("intentions");
     let row = json!({ "SourceName": "a", "DestinationName": "b", "Action": "allow" });
     scratch.write("one.json", &row.to_string());
     let l7 = json!({ "SourceName": "a", "DestinationName": "b", "Permissions": [{}] });
@@ -46,7 +46,7 @@ fn creates_intentions_from_files() {
     let run = Run::against(&server).directory(scratch.path()).stdin(&row.to_string());
     let outcome = intention(&run, &["create", "-file", "one.json", "-"]);
     assert_eq!(outcome, success("Created: a => b (allow)\nCreated: a => b (allow)\n"));
-    assert_eq!(server.asked()[0].json(), row);
+    assert_eq!(server.requests()[0].json(), row);
     let text = "Error: cannot create L7 intention from file \"l7.json\" using this CLI; use 'consul \
                 config write' instead\n";
     assert_eq!(intention(&run, &["create", "-file", "l7.json"]), failure(1, text));
@@ -55,23 +55,34 @@ fn creates_intentions_from_files() {
 #[test]
 fn replaces_intention_only_with_replace_flag() {
     let row = json!({ "SourceName": "a", "DestinationName": "b", "Action": "allow" });
-    let server = Server::start(vec![Answer::get(EXACT, row), Answer::put(EXACT, true)]);
+    let server = MockServer::start(vec![
+        MockResponse::get(EXACT_PATH, row),
+        MockResponse::put(EXACT_PATH, true),
+    ]);
     let outcome = intention(&Run::against(&server), &["create", "-replace", "a", "b"]);
     assert_eq!(outcome, success(""));
-    assert_eq!(server.lines()[1], format!("PUT {EXACT}?destination=b&source=a"));
-    let taken = Server::start(vec![Answer::new("POST", ALL, 500, "duplicate intention found")]);
+    assert_eq!(server.request_lines()[1], format!("PUT {EXACT_PATH}?destination=b&source=a"));
+    let duplicate_server = MockServer::start(vec![MockResponse::new(
+        "POST",
+        INTENTIONS_PATH,
+        500,
+        "duplicate intention found",
+    )]);
     let text = "Error creating intention \"a => b (allow)\": Unexpected response code: 500 \
                 (duplicate intention found)\n";
-    assert_eq!(intention(&Run::against(&taken), &["create", "a", "b"]), failure(1, text));
+    assert_eq!(
+        intention(&Run::against(&duplicate_server), &["create", "a", "b"]),
+        failure(1, text)
+    );
 }
 
 #[test]
 fn check_reports_result_in_exit_code() {
     let check = "/v1/connect/intentions/check";
-    let server = Server::start(vec![
-        Answer::get(check, json!({ "Allowed": true })),
-        Answer::get(check, json!({ "Allowed": false })),
-        Answer::new("GET", check, 500, "no"),
+    let server = MockServer::start(vec![
+        MockResponse::get(check, json!({ "Allowed": true })),
+        MockResponse::get(check, json!({ "Allowed": false })),
+        MockResponse::new("GET", check, 500, "no"),
     ]);
     let run = Run::against(&server);
     assert_eq!(intention(&run, &["check", "a", "b"]), success("Allowed\n"));
@@ -81,7 +92,10 @@ fn check_reports_result_in_exit_code() {
     assert_eq!(intention(&run, &["check", "a", "b"]), failure(2, text));
     let text = "Error: command requires exactly two arguments: src and dst\n";
     assert_eq!(intention(&run, &["check", "a"]), failure(2, text));
-    assert_eq!(server.lines()[0], format!("GET {check}?destination=b&source=a&source-type=consul"));
+    assert_eq!(
+        server.request_lines()[0],
+        format!("GET {check}?destination=b&source=a&source-type=consul")
+    );
 }
 
 #[test]
@@ -89,14 +103,14 @@ fn match_lists_intentions_in_order() {
     let path = "/v1/connect/intentions/match";
     let row =
         |source: &str| json!({ "SourceName": source, "DestinationName": "db", "Action": "allow" });
-    let answer = json!({ "db": [row("web"), row("*")] });
-    let server = Server::start(vec![Answer::get(path, answer)]);
+    let response = json!({ "db": [row("web"), row("*")] });
+    let server = MockServer::start(vec![MockResponse::get(path, response)]);
     let run = Run::against(&server);
     let text = "web => db (allow)\n* => db (allow)\n";
     assert_eq!(intention(&run, &["match", "db"]), success(text));
     assert_eq!(intention(&run, &["match", "-source", "db"]), success(text));
     assert_eq!(
-        server.lines(),
+        server.request_lines(),
         [format!("GET {path}?by=destination&name=db"), format!("GET {path}?by=source&name=db")]
     );
     let text = "Error: only one of -source or -destination may be specified\n";
@@ -108,10 +122,10 @@ fn gets_and_deletes_intention() {
     let row = json!({
         "ID": "", "SourceName": "web", "DestinationName": "db", "Permissions": [{ "Action": "allow" }],
     });
-    let server = Server::start(vec![
-        Answer::get(EXACT, row),
-        Answer::new("GET", "/v1/connect/intentions/nope", 404, ""),
-        Answer::delete(EXACT, true),
+    let server = MockServer::start(vec![
+        MockResponse::get(EXACT_PATH, row),
+        MockResponse::new("GET", "/v1/connect/intentions/nope", 404, ""),
+        MockResponse::delete(EXACT_PATH, true),
     ]);
     let run = Run::against(&server);
     let text = "Source:       web\nDestination:  db\nCreated At:   Monday, 01-Jan-01 00:00:00 UTC\n\
@@ -127,12 +141,13 @@ fn gets_and_deletes_intention() {
 
 #[test]
 fn creates_intention_with_peer_source() {
-    let edited = "cannot use legacy intention API to edit intentions with a destination of \"db\"";
-    let server = Server::start(vec![
-        Answer::post(ALL, json!({ "ID": "x" })),
-        Answer::new("POST", ALL, 500, edited),
-        Answer::new("POST", ALL, 500, "duplicate intention found: web => db"),
-        Answer::put(EXACT, true),
+    let legacy_error =
+        "cannot use legacy intention API to edit intentions with a destination of \"db\"";
+    let server = MockServer::start(vec![
+        MockResponse::post(INTENTIONS_PATH, json!({ "ID": "x" })),
+        MockResponse::new("POST", INTENTIONS_PATH, 500, legacy_error),
+        MockResponse::new("POST", INTENTIONS_PATH, 500, "duplicate intention found: web => db"),
+        MockResponse::put(EXACT_PATH, true),
     ]);
     let run = Run::against(&server);
     let create = || intention(&run, &["create", "peer:east/web", "db"]);
@@ -143,21 +158,24 @@ fn creates_intention_with_peer_source() {
         "SourceType": "consul", "Action": "allow", "SourcePeer": "east", "SourceName": "web",
         "DestinationName": "db",
     });
-    assert_eq!(server.asked()[0].json(), body);
-    assert_eq!(server.lines()[2], format!("PUT {EXACT}?destination=db&source=peer%3Aeast%2Fweb"));
+    assert_eq!(server.requests()[0].json(), body);
+    assert_eq!(
+        server.request_lines()[2],
+        format!("PUT {EXACT_PATH}?destination=db&source=peer%3Aeast%2Fweb")
+    );
     assert_eq!(create().exit, 1);
     let remote = intention(&run, &["create", "web", "peer:east/db"]);
     assert!(
         remote.exit == 1 && remote.stderr.contains("create the intention in that cluster"),
         "{remote:?}"
     );
-    assert_eq!(server.lines().len(), 4);
+    assert_eq!(server.request_lines().len(), 4);
 }
 
 #[test]
 fn deleting_missing_intention_prints_notice() {
-    let absent = Answer::new("GET", EXACT, 404, "Intention not found");
-    let server = Server::start(vec![absent, Answer::delete(EXACT, true)]);
+    let absent = MockResponse::new("GET", EXACT_PATH, 404, "Intention not found");
+    let server = MockServer::start(vec![absent, MockResponse::delete(EXACT_PATH, true)]);
     let outcome = intention(&Run::against(&server), &["delete", "web", "db"]);
     assert_eq!((outcome.exit, &*outcome.stdout), (0, ""));
     assert!(outcome.stderr.starts_with("There was no intention from \"web\" to \"db\""));

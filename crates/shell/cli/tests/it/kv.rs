@@ -2,8 +2,8 @@
 
 use serde_json::json;
 
-use crate::run::{Run, Scratch, failure, success};
-use crate::server::{Answer, Server};
+use crate::run::{Run, ScratchDir, failure, success};
+use crate::server::{MockResponse, MockServer};
 
 fn row(key: &str, value: &str) -> serde_json::Value {
     json!({
@@ -11,17 +11,17 @@ fn row(key: &str, value: &str) -> serde_json::Value {
     })
 }
 
-fn put_server(written: bool) -> Server {
-    Server::start(vec![Answer::put("/v1/kv/a/b", written)])
+fn put_server(written: bool) -> MockServer {
+    MockServer::start(vec![MockResponse::put("/v1/kv/a/b", written)])
 }
 
-fn put(server: &Server, line: &[&str]) -> crate::run::Outcome {
+fn put(server: &MockServer, line: &[&str]) -> crate::run::Outcome {
     Run::against(server).stdin("from stdin").consul(&[&["kv", "put"], line].concat())
 }
 
 #[test]
 fn put_reads_value_from_argument_file_or_stdin() {
-    let scratch = Scratch::new("kv");
+    let scratch = ScratchDir::new("kv");
     scratch.write("value", "from file\n");
     let at_file = format!("@{}", scratch.path().join("value").display());
     for (line, body) in [
@@ -38,15 +38,15 @@ fn put_reads_value_from_argument_file_or_stdin() {
         let server = put_server(true);
         let key = line.iter().find(|word| word.ends_with("a/b")).unwrap();
         assert_eq!(put(&server, line), success(&format!("Success! Data written to: {key}\n")));
-        let asked = server.asked();
-        assert_eq!(asked[0].line, "PUT /v1/kv/a/b");
-        assert_eq!(String::from_utf8_lossy(&asked[0].body), body);
+        let requests = server.requests();
+        assert_eq!(requests[0].line, "PUT /v1/kv/a/b");
+        assert_eq!(String::from_utf8_lossy(&requests[0].body), body);
     }
 }
 
 #[test]
 fn put_sends_lock_and_cas_parameters() {
-    for (line, request, said) in [
+    for (line, request, message) in [
         (&["-flags=42"][..], "PUT /v1/kv/a/b?flags=42", "Data written to"),
         (&["-cas", "-modify-index=3"], "PUT /v1/kv/a/b?cas=3", "Data written to"),
         (&["-acquire", "-session=s"], "PUT /v1/kv/a/b?acquire=s", "Lock acquired on"),
@@ -54,8 +54,8 @@ fn put_sends_lock_and_cas_parameters() {
     ] {
         let server = put_server(true);
         let outcome = put(&server, &[line, &["a/b", "v"]].concat());
-        assert_eq!(outcome, success(&format!("Success! {said}: a/b\n")));
-        assert_eq!(server.lines(), [request]);
+        assert_eq!(outcome, success(&format!("Success! {message}: a/b\n")));
+        assert_eq!(server.request_lines(), [request]);
     }
 }
 
@@ -80,12 +80,12 @@ fn failed_put_reports_the_reason() {
     ] {
         assert_eq!(put(&server, line), failure(1, &format!("Error! {text}\n")));
     }
-    assert_eq!(server.lines(), Vec::<String>::new());
+    assert_eq!(server.request_lines(), Vec::<String>::new());
 }
 
 #[test]
 fn get_prints_one_key_in_each_format() {
-    let server = Server::start(vec![Answer::get("/v1/kv/a", vec![row("a", "aGk=")])]);
+    let server = MockServer::start(vec![MockResponse::get("/v1/kv/a", vec![row("a", "aGk=")])]);
     let run = Run::against(&server);
     assert_eq!(run.consul(&["kv", "get", "/a"]), success("hi\n"));
     assert_eq!(run.consul(&["kv", "get", "-base64", "a"]), success("aGk=\n"));
@@ -101,35 +101,35 @@ fn get_prints_one_key_in_each_format() {
 #[test]
 fn get_prints_prefix_in_each_format() {
     let rows = vec![row("a/x", "MQ=="), row("a/y", "Mg==")];
-    let recurse = || Answer::get("/v1/kv/a/", rows.clone());
-    let server = Server::start(vec![recurse(), recurse(), recurse()]);
+    let recurse = || MockResponse::get("/v1/kv/a/", rows.clone());
+    let server = MockServer::start(vec![recurse(), recurse(), recurse()]);
     let run = Run::against(&server);
     assert_eq!(run.consul(&["kv", "get", "-recurse", "a/"]), success("a/x:1\na/y:2\n"));
     assert_eq!(run.consul(&["kv", "get", "-recurse", "-keys", "a/"]), success("a/x\na/y\n"));
     let detailed = run.consul(&["kv", "get", "-recurse", "-detailed", "a/"]).stdout;
     assert!(detailed.contains("Value            1\n\nCreateIndex"), "{detailed}");
     assert!(detailed.ends_with("Value            2\n"), "{detailed}");
-    let keys = Server::start(vec![Answer::get("/v1/kv/a/", json!(["a/x", "a/y"]))]);
+    let keys = MockServer::start(vec![MockResponse::get("/v1/kv/a/", json!(["a/x", "a/y"]))]);
     assert_eq!(Run::against(&keys).consul(&["kv", "get", "-keys", "a/"]), success("a/x\na/y\n"));
-    assert_eq!(keys.lines(), ["GET /v1/kv/a/?keys=&separator=%2F"]);
-    let none = Server::start(vec![Answer::new("GET", "/v1/kv/", 404, "")]);
-    assert_eq!(Run::against(&none).consul(&["kv", "get", "-recurse"]), success(""));
+    assert_eq!(keys.request_lines(), ["GET /v1/kv/a/?keys=&separator=%2F"]);
+    let empty_server = MockServer::start(vec![MockResponse::new("GET", "/v1/kv/", 404, "")]);
+    assert_eq!(Run::against(&empty_server).consul(&["kv", "get", "-recurse"]), success(""));
 }
 
 #[test]
 fn deletes_keys_and_prefixes() {
-    let server = Server::start(vec![Answer::delete("/v1/kv/a", true)]);
+    let server = MockServer::start(vec![MockResponse::delete("/v1/kv/a", true)]);
     let run = Run::against(&server);
     assert_eq!(run.consul(&["kv", "delete", "a"]), success("Success! Deleted key: a\n"));
     assert_eq!(
         run.consul(&["kv", "delete", "-recurse", "a"]),
         success("Success! Deleted keys with prefix: a\n")
     );
-    assert_eq!(server.lines(), ["DELETE /v1/kv/a", "DELETE /v1/kv/a?recurse="]);
-    let kept = Server::start(vec![Answer::delete("/v1/kv/a", false)]);
+    assert_eq!(server.request_lines(), ["DELETE /v1/kv/a", "DELETE /v1/kv/a?recurse="]);
+    let cas_failure_server = MockServer::start(vec![MockResponse::delete("/v1/kv/a", false)]);
     let text = "Error! Did not delete key a: CAS failed\n";
     assert_eq!(
-        Run::against(&kept).consul(&["kv", "delete", "-cas", "-modify-index=2", "a"]),
+        Run::against(&cas_failure_server).consul(&["kv", "delete", "-cas", "-modify-index=2", "a"]),
         failure(1, text)
     );
     assert_eq!(run.consul(&["kv", "delete"]), failure(1, "Error! Missing KEY argument\n"));
@@ -140,10 +140,10 @@ fn deletes_keys_and_prefixes() {
 #[test]
 fn export_and_import_round_trip() {
     let rows = vec![row("a/x", "MQ=="), row("a/d/", "")];
-    let server = Server::start(vec![
-        Answer::get("/v1/kv/a", rows),
-        Answer::put("/v1/kv/p/a/x", true),
-        Answer::put("/v1/kv/p/a/d/", true),
+    let server = MockServer::start(vec![
+        MockResponse::get("/v1/kv/a", rows),
+        MockResponse::put("/v1/kv/p/a/x", true),
+        MockResponse::put("/v1/kv/p/a/d/", true),
     ]);
     let run = Run::against(&server);
     let export = run.consul(&["kv", "export", "a"]).stdout;
@@ -151,49 +151,51 @@ fn export_and_import_round_trip() {
     assert!(export.starts_with(text), "{export}");
     let imported = run.stdin(&export).consul(&["kv", "import", "-prefix=p", "-"]);
     assert_eq!(imported, success("Imported: p/a/x\nImported: p/a/d/\n"));
-    let asked = server.asked();
-    assert_eq!(asked[1].line, "PUT /v1/kv/p/a/x?flags=7");
-    assert_eq!(asked[1].body, b"1");
+    let requests = server.requests();
+    assert_eq!(requests[1].line, "PUT /v1/kv/p/a/x?flags=7");
+    assert_eq!(requests[1].body, b"1");
 }
 
 #[test]
 fn imports_api_response_without_normalizing_keys() {
     let puts = ["/v1/kv/a/%2Fb", "/v1/kv/%2Fv9/", "/v1/kv/%2E%2E/x"];
-    let server = Server::start(puts.map(|path| Answer::put(path, true)).into());
+    let server = MockServer::start(puts.map(|path| MockResponse::put(path, true)).into());
     let mut rows = [row("a//b", "MQ=\r\n=\n"), row("/v9/", ""), row("../x", "Mg==")];
     rows[1]["Value"] = json!(null);
     // UTF-16 with a BOM, as PowerShell writes it.
     let text = json!(rows).to_string();
-    let scratch = Scratch::new("kv-utf16");
+    let scratch = ScratchDir::new("kv-utf16");
     let bytes: Vec<u8> =
         "\u{feff}".encode_utf16().chain(text.encode_utf16()).flat_map(u16::to_le_bytes).collect();
     std::fs::write(scratch.path().join("kv.json"), bytes).unwrap();
     let run = Run::against(&server).directory(scratch.path());
     let imported = run.consul(&["kv", "import", "@kv.json"]);
     assert_eq!(imported, success("Imported: a//b\nImported: /v9/\nImported: ../x\n"));
-    let asked = server.asked();
-    let lines: Vec<_> = asked.iter().map(|request| request.line.as_str()).collect();
+    let requests = server.requests();
+    let lines: Vec<_> = requests.iter().map(|request| request.line.as_str()).collect();
     assert_eq!(lines, puts.map(|path| format!("PUT {path}?flags=7")));
-    assert_eq!(asked[0].body, b"1");
+    assert_eq!(requests[0].body, b"1");
 }
 
 #[test]
 fn export_preserves_namespace() {
     let mut pair = row("a", "MQ==");
     pair["Namespace"] = json!("team");
-    let server =
-        Server::start(vec![Answer::get("/v1/kv/", vec![pair]), Answer::put("/v1/kv/a", true)]);
+    let server = MockServer::start(vec![
+        MockResponse::get("/v1/kv/", vec![pair]),
+        MockResponse::put("/v1/kv/a", true),
+    ]);
     let export = Run::against(&server).consul(&["kv", "export"]).stdout;
     let run = Run::against(&server).variable("CONSUL_NAMESPACE", "other").stdin(&export);
     assert_eq!(run.consul(&["kv", "import", "-"]).exit, 0);
-    assert_eq!(server.lines()[1], "PUT /v1/kv/a?flags=7&ns=team");
+    assert_eq!(server.request_lines()[1], "PUT /v1/kv/a?flags=7&ns=team");
 }
 
 #[test]
 fn failed_import_keeps_earlier_output() {
-    let server = Server::start(vec![
-        Answer::put("/v1/kv/a", true),
-        Answer::new("PUT", "/v1/kv/b", 413, "too large"),
+    let server = MockServer::start(vec![
+        MockResponse::put("/v1/kv/a", true),
+        MockResponse::new("PUT", "/v1/kv/b", 413, "too large"),
     ]);
     let data = json!([{ "key": "a" }, { "key": "b", "value": "MQ==" }]).to_string();
     let outcome = Run::against(&server).consul(&["kv", "import", &data]);

@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use auth::{Method, SignedRequest};
 use serde_json::json;
 
-use crate::run::{Run, Scratch, failure};
-use crate::server::{Answer, Server};
+use crate::run::{Run, ScratchDir, failure};
+use crate::server::{MockResponse, MockServer};
 
 const IDENTITY: &str = "<GetCallerIdentityResponse><GetCallerIdentityResult>\
     <Arn>arn:aws:sts::123456789012:assumed-role/web+shop/s1</Arn><UserId>AROA1:s1</UserId>\
@@ -23,31 +23,31 @@ fn missing_headers(request: &SignedRequest) -> Vec<String> {
     signed.split(';').map(str::to_owned).filter(|name| !present.contains(name)).collect()
 }
 
-fn login(run: &Run, sts: &str, more: &[&str]) -> crate::run::Outcome {
+fn login(run: &Run, sts: &str, extra_args: &[&str]) -> crate::run::Outcome {
     let line = "login -method m -token-sink-file sink -aws-auto-bearer-token -aws-include-entity \
                 -aws-access-key-id AKIDEXAMPLE -aws-secret-access-key hunter2 \
                 -aws-server-id-header-value here -aws-sts-endpoint";
     let line: Vec<&str> =
-        line.split_whitespace().chain([sts]).chain(more.iter().copied()).collect();
+        line.split_whitespace().chain([sts]).chain(extra_args.iter().copied()).collect();
     run.consul(&line)
 }
 
 #[test]
 fn signed_get_role_request_is_readable_by_auth_method() {
-    let scratch = Scratch::new("login-aws");
-    let server = Server::start(vec![
-        Answer::new("POST", "/sts/", 200, IDENTITY),
-        Answer::post("/v1/acl/login", json!({"SecretID": "s"})),
+    let scratch = ScratchDir::new("login-aws");
+    let server = MockServer::start(vec![
+        MockResponse::new("POST", "/sts/", 200, IDENTITY),
+        MockResponse::post("/v1/acl/login", json!({"SecretID": "s"})),
     ]);
     let sts = format!("http://{}/sts", server.address);
     let run = Run::against(&server).directory(scratch.path());
     let outcome = login(&run, &sts, &["-aws-region", "eu-west-1"]);
     assert_eq!((outcome.exit, &*outcome.stderr), (0, ""));
-    let asked = server.asked();
-    assert_eq!(asked[0].line, "POST /sts/");
-    assert_eq!(asked[0].body, b"Action=GetCallerIdentity&Version=2011-06-15");
-    assert!(asked[0].headers["authorization"].contains("/eu-west-1/sts/aws4_request"));
-    assert!(!asked[0].headers.contains_key("x-consul-token"));
+    let requests = server.requests();
+    assert_eq!(requests[0].line, "POST /sts/");
+    assert_eq!(requests[0].body, b"Action=GetCallerIdentity&Version=2011-06-15");
+    assert!(requests[0].headers["authorization"].contains("/eu-west-1/sts/aws4_request"));
+    assert!(!requests[0].headers.contains_key("x-consul-token"));
 
     let method = json!({
         "Name": "m", "Type": "aws-iam", "Config": {
@@ -55,10 +55,11 @@ fn signed_get_role_request_is_readable_by_auth_method() {
             "EnableIAMEntityDetails": true, "ServerIDHeaderValue": "here",
         },
     });
-    let Ok(Method::AwsIam(settings)) = Method::of(&serde_json::from_value(method).unwrap()) else {
+    let Ok(Method::AwsIam(settings)) = Method::parse(&serde_json::from_value(method).unwrap())
+    else {
         panic!("expected an aws-iam method")
     };
-    let bearer = asked[1].json()["BearerToken"].as_str().unwrap().to_owned();
+    let bearer = requests[1].json()["BearerToken"].as_str().unwrap().to_owned();
     assert!(!bearer.contains("hunter2"));
     let (identity, entity) = settings.requests(&bearer).unwrap();
     let entity = entity.unwrap();
@@ -71,8 +72,9 @@ fn signed_get_role_request_is_readable_by_auth_method() {
 
 #[test]
 fn login_fails_on_sts_error_or_missing_region() {
-    let scratch = Scratch::new("login-aws-refused");
-    let server = Server::start(vec![Answer::new("POST", "/sts/", 403, "<Error>no</Error>")]);
+    let scratch = ScratchDir::new("login-aws-refused");
+    let server =
+        MockServer::start(vec![MockResponse::new("POST", "/sts/", 403, "<Error>no</Error>")]);
     let run = Run::against(&server).directory(scratch.path());
     let sts = format!("http://{}/sts", server.address);
     let text = "Error with aws-iam auth method: failed to get the caller's identity: \
@@ -80,5 +82,5 @@ fn login_fails_on_sts_error_or_missing_region() {
     assert_eq!(login(&run, &sts, &["-aws-region", "eu-west-1"]), failure(1, text));
     let text = "Error with aws-iam auth method: AWS region not found; set it with -aws-region\n";
     assert_eq!(login(&run, &sts, &[]), failure(1, text));
-    assert_eq!(server.asked().len(), 1);
+    assert_eq!(server.requests().len(), 1);
 }

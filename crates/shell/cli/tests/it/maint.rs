@@ -3,33 +3,33 @@
 use serde_json::json;
 
 use crate::run::{Run, failure, success};
-use crate::server::{Answer, Server};
+use crate::server::{MockResponse, MockServer};
 
 #[test]
 fn toggles_node_and_service_maintenance() {
-    let server = Server::start(vec![
-        Answer::new("PUT", "/v1/agent/maintenance", 200, ""),
-        Answer::new("PUT", "/v1/agent/service/maintenance/web-1", 200, ""),
+    let server = MockServer::start(vec![
+        MockResponse::new("PUT", "/v1/agent/maintenance", 200, ""),
+        MockResponse::new("PUT", "/v1/agent/service/maintenance/web-1", 200, ""),
     ]);
     let run = Run::against(&server);
-    let done = run.consul(&["maint", "-enable", "-reason=new disks"]);
-    assert_eq!(done, success("Node maintenance is now enabled\n"));
-    let done = run.consul(&["maint", "-disable", "-service=web-1"]);
-    assert_eq!(done, success("Service maintenance is now disabled for \"web-1\"\n"));
-    let asked = [
+    let outcome = run.consul(&["maint", "-enable", "-reason=new disks"]);
+    assert_eq!(outcome, success("Node maintenance is now enabled\n"));
+    let outcome = run.consul(&["maint", "-disable", "-service=web-1"]);
+    assert_eq!(outcome, success("Service maintenance is now disabled for \"web-1\"\n"));
+    let expected_requests = [
         "PUT /v1/agent/maintenance?enable=true&reason=new+disks",
         "PUT /v1/agent/service/maintenance/web-1?enable=false",
     ];
-    assert_eq!(server.lines(), asked);
+    assert_eq!(server.request_lines(), expected_requests);
 }
 
 #[test]
 fn lists_node_and_services_in_maintenance() {
     let check =
         |id: &str, service: &str| json!({ "CheckID": id, "ServiceID": service, "Notes": "why" });
-    let server = Server::start(vec![
-        Answer::get("/v1/agent/self", json!({ "Config": { "NodeName": "n1" } })),
-        Answer::get(
+    let server = MockServer::start(vec![
+        MockResponse::get("/v1/agent/self", json!({ "Config": { "NodeName": "n1" } })),
+        MockResponse::get(
             "/v1/agent/checks",
             json!({
                 "_node_maintenance": check("_node_maintenance", ""),

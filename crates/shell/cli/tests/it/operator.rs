@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use crate::run::{Run, failure, success};
-use crate::server::{Answer, Server};
+use crate::server::{MockResponse, MockServer};
 
 fn autopilot() -> serde_json::Value {
     json!({
@@ -17,36 +17,39 @@ const CONFIGURATION: &str = "/v1/operator/autopilot/configuration";
 
 #[test]
 fn autopilot_set_config_changes_only_given_settings() {
-    let server = Server::start(vec![
-        Answer::get(CONFIGURATION, autopilot()),
-        Answer::put(CONFIGURATION, true),
+    let server = MockServer::start(vec![
+        MockResponse::get(CONFIGURATION, autopilot()),
+        MockResponse::put(CONFIGURATION, true),
     ]);
     let run = Run::against(&server);
-    let shown = "CleanupDeadServers = true\nLastContactThreshold = 200ms\nMaxTrailingLogs = 250\n\
+    let output = "CleanupDeadServers = true\nLastContactThreshold = 200ms\nMaxTrailingLogs = 250\n\
                  MinQuorum = 0\nServerStabilizationTime = 10s\nRedundancyZoneTag = \"\"\n\
                  DisableUpgradeMigration = false\nUpgradeVersionTag = \"\"\n";
-    assert_eq!(run.consul(&["operator", "autopilot", "get-config"]), success(shown));
+    assert_eq!(run.consul(&["operator", "autopilot", "get-config"]), success(output));
     let set = ["operator", "autopilot", "set-config"];
-    let wanted = ["-disable-upgrade-migration", "-min-quorum=3", "-cleanup-dead-servers=F"];
-    let line = [&set[..], &wanted].concat();
+    let flags = ["-disable-upgrade-migration", "-min-quorum=3", "-cleanup-dead-servers=F"];
+    let line = [&set[..], &flags].concat();
     assert_eq!(run.consul(&line), success("Configuration updated!\n"));
-    let asked = server.asked();
-    let last = asked.last().unwrap();
+    let requests = server.requests();
+    let last = requests.last().unwrap();
     assert_eq!(last.line, format!("PUT {CONFIGURATION}?cas=7"));
     let sent: serde_json::Value = serde_json::from_slice(&last.body).unwrap();
     assert_eq!((&sent["MinQuorum"], &sent["CleanupDeadServers"]), (&3.into(), &false.into()));
     assert_eq!(sent["DisableUpgradeMigration"], true);
     assert_eq!(sent["MaxTrailingLogs"], 250);
-    let wrong = run.consul(&[&set[..], &["-min-quorum=many"]].concat());
-    assert!(wrong.exit == 1 && wrong.stderr.starts_with("invalid value \"many\""), "{wrong:?}");
+    let invalid = run.consul(&[&set[..], &["-min-quorum=many"]].concat());
+    assert!(
+        invalid.exit == 1 && invalid.stderr.starts_with("invalid value \"many\""),
+        "{invalid:?}"
+    );
 
-    let lost = Server::start(vec![
-        Answer::get(CONFIGURATION, autopilot()),
-        Answer::put(CONFIGURATION, false),
+    let cas_failure_server = MockServer::start(vec![
+        MockResponse::get(CONFIGURATION, autopilot()),
+        MockResponse::put(CONFIGURATION, false),
     ]);
-    let outcome = Run::against(&lost).consul(&line);
-    let said = "Configuration could not be atomically updated, please try again\n";
-    assert_eq!((outcome.exit, &*outcome.stdout), (1, said));
+    let outcome = Run::against(&cas_failure_server).consul(&line);
+    let message = "Configuration could not be atomically updated, please try again\n";
+    assert_eq!((outcome.exit, &*outcome.stdout), (1, message));
 }
 
 #[test]
@@ -60,7 +63,7 @@ fn autopilot_state_prints_text_or_json() {
         "Healthy": true, "FailureTolerance": 0, "OptimisticFailureTolerance": 0, "Leader": "1-1",
         "Voters": ["1-1"], "Servers": {"1-1": server},
     });
-    let server = Server::start(vec![Answer::get("/v1/operator/autopilot/state", state)]);
+    let server = MockServer::start(vec![MockResponse::get("/v1/operator/autopilot/state", state)]);
     let page = "Healthy:                      true\n\
                 Failure Tolerance:            0\n\
                 Optimistic Failure Tolerance: 0\n\
@@ -89,30 +92,30 @@ fn autopilot_state_prints_text_or_json() {
 
 #[test]
 fn raft_removes_peer_and_transfers_leadership() {
-    let server = Server::start(vec![
-        Answer::new("DELETE", "/v1/operator/raft/peer", 200, ""),
-        Answer::post("/v1/operator/raft/transfer-leader", json!({"Success": true})),
+    let server = MockServer::start(vec![
+        MockResponse::new("DELETE", "/v1/operator/raft/peer", 200, ""),
+        MockResponse::post("/v1/operator/raft/transfer-leader", json!({"Success": true})),
     ]);
     let run = Run::against(&server);
     let removed = run.consul(&["operator", "raft", "remove-peer", "-id=x"]);
     assert_eq!(removed, success("Removed peer with id \"x\"\n"));
     assert_eq!(run.consul(&["operator", "raft", "transfer-leader"]), success("Success\n"));
     assert_eq!(
-        server.lines(),
+        server.request_lines(),
         ["DELETE /v1/operator/raft/peer?id=x", "POST /v1/operator/raft/transfer-leader"]
     );
-    let nobody = "Error removing peer: an address or id is required for the peer to remove\n";
-    assert_eq!(run.consul(&["operator", "raft", "remove-peer"]), failure(1, nobody));
+    let missing_peer = "Error removing peer: an address or id is required for the peer to remove\n";
+    assert_eq!(run.consul(&["operator", "raft", "remove-peer"]), failure(1, missing_peer));
 }
 
 #[test]
 fn usage_prints_three_tables() {
-    let of_mesh = json!({"connect-native": 1, "connect-proxy": 12});
+    let mesh_instances = json!({"connect-native": 1, "connect-proxy": 12});
     let usage = json!({"Usage": {"dc1": {
-        "Nodes": 2, "Services": 4, "ServiceInstances": 5, "ConnectServiceInstances": of_mesh,
+        "Nodes": 2, "Services": 4, "ServiceInstances": 5, "ConnectServiceInstances": mesh_instances,
         "BillableServiceInstances": 3,
     }}});
-    let server = Server::start(vec![Answer::get("/v1/operator/usage", usage)]);
+    let server = MockServer::start(vec![MockResponse::get("/v1/operator/usage", usage)]);
     let run = Run::against(&server);
     let billable = "Billable Service Instances Total: 3\ndc1 Billable Service Instances: 3\n\n\
                     Billable Services\nServices      Service instances\n4             3\n\n\n\
@@ -136,10 +139,10 @@ fn keyring_lists_installs_and_removes_keys() {
             "PrimaryKeys": {"a=": nodes}, "NumNodes": nodes,
         })
     };
-    let server = Server::start(vec![
-        Answer::get(PATH, json!([pool(true, 3), pool(false, 4)])),
-        Answer::new("POST", PATH, 200, ""),
-        Answer::new("DELETE", PATH, 500, "1 error occurred:\n\t* no\n\n"),
+    let server = MockServer::start(vec![
+        MockResponse::get(PATH, json!([pool(true, 3), pool(false, 4)])),
+        MockResponse::new("POST", PATH, 200, ""),
+        MockResponse::new("DELETE", PATH, 500, "1 error occurred:\n\t* no\n\n"),
     ]);
     let run = Run::against(&server);
     let listed = "==> Gathering installed encryption keys...\n\nWAN:\n  a= [3/3]\n  b= [1/3]\n\n\
@@ -147,44 +150,44 @@ fn keyring_lists_installs_and_removes_keys() {
     assert_eq!(run.consul(&["keyring", "-list"]), success(listed));
     let installed = run.consul(&["keyring", "-install", "c="]);
     assert_eq!(installed, success("==> Installing new gossip encryption key...\n"));
-    assert_eq!(server.asked()[1].body, br#"{"Key":"c="}"#);
-    let refused = run.consul(&["keyring", "-remove", "a="]);
-    let said = "error: Unexpected response code: 500 (1 error occurred:\n\t* no)\n";
-    assert_eq!((refused.exit, &*refused.stderr), (1, said));
-    let two = run.consul(&["keyring", "-list", "-use", "a="]);
-    assert_eq!(two, failure(1, "Only a single action is allowed\n"));
+    assert_eq!(server.requests()[1].body, br#"{"Key":"c="}"#);
+    let rejected = run.consul(&["keyring", "-remove", "a="]);
+    let message = "error: Unexpected response code: 500 (1 error occurred:\n\t* no)\n";
+    assert_eq!((rejected.exit, &*rejected.stderr), (1, message));
+    let two_actions = run.consul(&["keyring", "-list", "-use", "a="]);
+    assert_eq!(two_actions, failure(1, "Only a single action is allowed\n"));
     let local = run.consul(&["keyring", "-use", "a=", "-local-only"]);
     assert!(local.stderr.ends_with("local-only can only be set for list requests\n"), "{local:?}");
 }
 
 #[test]
 fn event_is_fired_with_filters() {
-    let server = Server::start(vec![Answer::put(
+    let server = MockServer::start(vec![MockResponse::put(
         "/v1/event/fire/deploy",
         json!({"ID": "2-2", "Name": "deploy"}),
     )]);
     let run = Run::against(&server);
     let fired = run.consul(&["event", "-name=deploy", "-service=web", "-tag=v1", "8"]);
     assert_eq!(fired, success("Event ID: 2-2\n"));
-    let asked = server.asked();
-    assert_eq!(asked[0].line, "PUT /v1/event/fire/deploy?service=web&tag=v1");
-    assert_eq!(asked[0].body, b"8");
+    let requests = server.requests();
+    assert_eq!(requests[0].line, "PUT /v1/event/fire/deploy?service=web&tag=v1");
+    assert_eq!(requests[0].body, b"8");
     let untagged = run.consul(&["event", "-name=x", "-tag=v1"]);
     assert_eq!(untagged, failure(1, "Cannot provide tag filter without service filter.\n"));
     let nameless = run.consul(&["event"]);
     assert!(nameless.stderr.starts_with("Event name must be specified\n\nUsage: "), "{nameless:?}");
     let unclosed = run.consul(&["event", "-name=x", "-node=("]);
-    let said = "Failed to compile node filter regexp: error parsing regexp: unclosed group\n";
-    assert_eq!(unclosed, failure(1, said));
+    let message = "Failed to compile node filter regexp: error parsing regexp: unclosed group\n";
+    assert_eq!(unclosed, failure(1, message));
 }
 
 #[test]
 fn exec_rejects_missing_command() {
     let run = Run::default();
-    let nothing = run.consul(&["exec"]);
+    let no_command = run.consul(&["exec"]);
     assert!(
-        nothing.stderr.starts_with("Must specify a command to execute\n\nUsage: "),
-        "{nothing:?}"
+        no_command.stderr.starts_with("Must specify a command to execute\n\nUsage: "),
+        "{no_command:?}"
     );
     let text = "Cannot configure -shell=false when reading from stdin\n";
     assert_eq!(run.consul(&["exec", "-shell=false", "-"]), failure(1, text));

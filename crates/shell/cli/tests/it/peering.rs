@@ -3,36 +3,37 @@
 
 use serde_json::{Value, json};
 
-use crate::run::{Run, Scratch, failure, success};
-use crate::server::{Answer, Server};
+use crate::run::{Run, ScratchDir, failure, success};
+use crate::server::{MockResponse, MockServer};
 
 fn establish(run: &Run, line: &[&str]) -> crate::run::Outcome {
     run.consul(&[&["peering", "establish"], line].concat())
 }
 
 /// Returns the body of the last request that had one.
-fn sent(server: &Server) -> Value {
-    server.asked().iter().rfind(|asked| !asked.body.is_empty()).unwrap().json()
+fn last_body(server: &MockServer) -> Value {
+    server.requests().iter().rfind(|request| !request.body.is_empty()).unwrap().json()
 }
 
 #[test]
 fn establish_waits_for_the_stream() {
-    let state =
-        |state: &str| Answer::get("/v1/peering/c", json!({})).header("X-Consul-Peer-State", state);
-    let server = Server::start(vec![
-        Answer::post("/v1/peering/establish", json!({})),
+    let state = |state: &str| {
+        MockResponse::get("/v1/peering/c", json!({})).header("X-Consul-Peer-State", state)
+    };
+    let server = MockServer::start(vec![
+        MockResponse::post("/v1/peering/establish", json!({})),
         state("ESTABLISHING"),
         state("ESTABLISHING"),
         state("ACTIVE"),
     ]);
     let line = ["-name", "c", "-partition", "p", "-peering-token", "abc="];
     assert_eq!(establish(&Run::against(&server), &line).exit, 0);
-    assert_eq!(server.lines()[1..], ["GET /v1/peering/c?partition=p"; 3]);
+    assert_eq!(server.request_lines()[1..], ["GET /v1/peering/c?partition=p"; 3]);
 }
 
 #[test]
 fn token_path_without_at_sign_is_rejected() {
-    let scratch = Scratch::new("forgotten-sign");
+    let scratch = ScratchDir::new("forgotten-sign");
     scratch.write("token.txt", "abc=\n");
     let run = Run::default().directory(scratch.path());
     let text = "Error reading the peering token: token.txt is a file; to read the token from it, \
@@ -45,18 +46,18 @@ fn token_path_without_at_sign_is_rejected() {
 fn list_of_all_partitions_has_partition_column() {
     let row = |partition: &str| json!({ "ID": "i", "Name": "c", "State": "ACTIVE", "Partition": partition });
     let rows = json!([row("team"), row("default")]);
-    let server = Server::start(vec![Answer::get("/v1/peerings", rows)]);
+    let server = MockServer::start(vec![MockResponse::get("/v1/peerings", rows)]);
     let outcome = Run::against(&server).consul(&["peering", "list", "-partition", "*"]);
     let text = "Name  Partition  State   Imported Svcs  Exported Svcs  Meta\n\
                 c     default    ACTIVE  0              0              \n\
                 c     team       ACTIVE  0              0              \n";
     assert_eq!(outcome, success(text));
-    assert_eq!(server.lines(), ["GET /v1/peerings?details=&partition=%2A"]);
+    assert_eq!(server.request_lines(), ["GET /v1/peerings?details=&partition=%2A"]);
 }
 
 #[test]
 fn establish_sends_token_name_and_metadata() {
-    let server = Server::start(vec![Answer::post("/v1/peering/establish", json!({}))]);
+    let server = MockServer::start(vec![MockResponse::post("/v1/peering/establish", json!({}))]);
     let run = Run::against(&server);
     let line = ["-name", "cluster-01", "-peering-token", "abc=", "-meta", "a=b=c"];
     assert_eq!(
@@ -64,34 +65,34 @@ fn establish_sends_token_name_and_metadata() {
         success("Successfully established peering connection with cluster-01\n")
     );
     let body = json!({ "PeerName": "cluster-01", "PeeringToken": "abc=", "Meta": { "a": "b=c" } });
-    assert_eq!(sent(&server), body);
+    assert_eq!(last_body(&server), body);
 }
 
 #[test]
 fn establish_reads_token_from_stdin_or_file() {
-    let server = Server::start(vec![Answer::post("/v1/peering/establish", json!({}))]);
-    let scratch = Scratch::new("tokens");
+    let server = MockServer::start(vec![MockResponse::post("/v1/peering/establish", json!({}))]);
+    let scratch = ScratchDir::new("tokens");
     scratch.write("bare.txt", "abc=\n");
     let file = json!({ "PeerName": "cluster-01", "PeeringToken": "abc=", "Partition": "team" });
     scratch.write("peering_token.json", &file.to_string());
     let run = Run::against(&server).directory(scratch.path()).stdin(" abc=\n");
     let expected = json!({ "PeerName": "n", "PeeringToken": "abc=" });
-    for word in ["-", "@bare.txt"] {
-        assert_eq!(establish(&run, &["-name", "n", "-peering-token", word]).exit, 0);
-        assert_eq!(sent(&server), expected);
+    for token_arg in ["-", "@bare.txt"] {
+        assert_eq!(establish(&run, &["-name", "n", "-peering-token", token_arg]).exit, 0);
+        assert_eq!(last_body(&server), expected);
     }
     // The JSON form includes the peer name, but flags take precedence.
     let outcome = establish(&run, &["-peering-token", "@peering_token.json"]);
     assert_eq!(outcome, success("Successfully established peering connection with cluster-01\n"));
-    assert_eq!(sent(&server), file);
+    assert_eq!(last_body(&server), file);
     establish(&run, &["-name", "n", "-partition=p", "-peering-token", "@peering_token.json"]);
     let expected = json!({ "PeerName": "n", "PeeringToken": "abc=", "Partition": "p" });
-    assert_eq!(sent(&server), expected);
+    assert_eq!(last_body(&server), expected);
 }
 
 #[test]
 fn stray_token_argument_is_not_echoed() {
-    let server = Server::start(vec![]);
+    let server = MockServer::start(vec![]);
     let outcome = establish(&Run::against(&server), &["-name", "west", "eyJhunter2"]);
     assert_eq!(outcome.exit, 1);
     assert!(
@@ -102,7 +103,7 @@ fn stray_token_argument_is_not_echoed() {
 
 #[test]
 fn reports_missing_or_invalid_token_input() {
-    let scratch = Scratch::new("bad-tokens");
+    let scratch = ScratchDir::new("bad-tokens");
     scratch.write("empty.txt", "\n");
     scratch.write("broken.json", "{\"PeeringToken\": \"s3cret\"");
     let run = Run::default().directory(scratch.path());
@@ -129,19 +130,25 @@ fn reports_missing_or_invalid_token_input() {
 
 #[test]
 fn establish_error_includes_agent_message() {
-    let words = "failed to decode token: illegal base64 data at input byte 20: this looks like a JWT, \
+    let agent_error = "failed to decode token: illegal base64 data at input byte 20: this looks like a JWT, \
                  not a peering token";
-    let server = Server::start(vec![Answer::new("POST", "/v1/peering/establish", 500, words)]);
+    let server = MockServer::start(vec![MockResponse::new(
+        "POST",
+        "/v1/peering/establish",
+        500,
+        agent_error,
+    )]);
     let line = ["-name", "n", "-peering-token", "eyJhbGciOiJIUzI1NiJ9.e30.x"];
-    let text =
-        format!("Error establishing peering for n: Unexpected response code: 500 ({words})\n");
+    let text = format!(
+        "Error establishing peering for n: Unexpected response code: 500 ({agent_error})\n"
+    );
     assert_eq!(establish(&Run::against(&server), &line), failure(1, &text));
 }
 
 #[test]
 fn generate_token_sends_all_flags() {
-    let answer = json!({ "PeeringToken": "abc=" });
-    let server = Server::start(vec![Answer::post("/v1/peering/token", answer)]);
+    let response = json!({ "PeeringToken": "abc=" });
+    let server = MockServer::start(vec![MockResponse::post("/v1/peering/token", response)]);
     let run = Run::against(&server);
     let line = [
         "peering",
@@ -159,10 +166,10 @@ fn generate_token_sends_all_flags() {
     assert_eq!(run.consul(&line), success("{\"PeeringToken\":\"abc=\"}\n"));
     let addresses = json!(["32.1.2.3:8502", "peer.example.com:443"]);
     assert_eq!(
-        sent(&server),
+        last_body(&server),
         json!({ "PeerName": "c", "Partition": "p", "Meta": { "k": "v" }, "ServerExternalAddresses": addresses })
     );
-    assert_eq!(server.lines(), ["POST /v1/peering/token?partition=p"]);
+    assert_eq!(server.request_lines(), ["POST /v1/peering/token?partition=p"]);
     let line = ["peering", "generate-token", "-name=c", "-format", "x"];
     let text = "Invalid format, valid formats are {pretty|json}\n";
     assert_eq!(run.consul(&line), failure(1, text));
@@ -171,9 +178,10 @@ fn generate_token_sends_all_flags() {
 /// Scripts read the token from stdout, so the warning must not go there.
 #[test]
 fn generate_token_warning_goes_to_stderr() {
-    let answer = json!({ "PeeringToken": "abc=" });
-    let answer = Answer::post("/v1/peering/token", answer).warning("the token names 10.0.0.5:8503");
-    let run = Run::against(&Server::start(vec![answer]));
+    let response = json!({ "PeeringToken": "abc=" });
+    let response =
+        MockResponse::post("/v1/peering/token", response).warning("the token names 10.0.0.5:8503");
+    let run = Run::against(&MockServer::start(vec![response]));
     for (format, stdout) in [("pretty", "abc=\n"), ("json", "{\"PeeringToken\":\"abc=\"}\n")] {
         let outcome = run.consul(&["peering", "generate-token", "-name=c", "-format", format]);
         let stderr = "Warning: the token names 10.0.0.5:8503\n".to_owned();
@@ -184,9 +192,9 @@ fn generate_token_warning_goes_to_stderr() {
 #[test]
 fn exported_services_prints_json_or_empty_line() {
     let peering = |services: Value| json!({ "ID": "i", "Name": "c", "State": "ACTIVE", "StreamStatus": { "ExportedServices": services } });
-    let server = Server::start(vec![
-        Answer::get("/v1/peering/c", peering(json!(["a", "b"]))),
-        Answer::get("/v1/peering/c", peering(Value::Null)),
+    let server = MockServer::start(vec![
+        MockResponse::get("/v1/peering/c", peering(json!(["a", "b"]))),
+        MockResponse::get("/v1/peering/c", peering(Value::Null)),
     ]);
     let run = Run::against(&server);
     let line = ["peering", "exported-services", "-name", "c"];
@@ -199,9 +207,9 @@ fn exported_services_prints_json_or_empty_line() {
 
 #[test]
 fn delete_succeeds_without_read_permission() {
-    let server = Server::start(vec![
-        Answer::new("GET", "/v1/peering/c", 403, "Permission denied"),
-        Answer::new("DELETE", "/v1/peering/c", 200, ""),
+    let server = MockServer::start(vec![
+        MockResponse::new("GET", "/v1/peering/c", 403, "Permission denied"),
+        MockResponse::new("DELETE", "/v1/peering/c", 200, ""),
     ]);
     let outcome = Run::against(&server).consul(&["peering", "delete", "-name", "c"]);
     assert_eq!(outcome, success("Successfully submitted peering connection, c, for deletion\n"));

@@ -3,24 +3,27 @@
 use serde_json::{Value, json};
 
 use crate::run::{Run, failure, success};
-use crate::server::{Answer, Server};
+use crate::server::{MockResponse, MockServer};
 
-fn row(node: &str, place: f64) -> Value {
-    let vec = [place, 0.0, 0.0, 0.0, 0.0, 0.0, 0.0, 0.0];
+fn row(node: &str, position: f64) -> Value {
+    let vec = [position, 0.0, 0.0, 0.0, 0.0, 0.0, 0.0, 0.0];
     let coordinate = json!({"Vec": vec, "Error": 1.5, "Adjustment": 0, "Height": 0.0005});
     json!({"Node": node, "Segment": "", "Coord": coordinate})
 }
 
-fn server() -> Server {
+fn server() -> MockServer {
     let datacenter =
         |name: &str, row: Value| json!({"Datacenter": name, "AreaID": "wan", "Coordinates": [row]});
-    Server::start(vec![
-        Answer::get("/v1/coordinate/nodes", json!([row("n1", 0.0), row("n2", 0.002)])),
-        Answer::get(
+    MockServer::start(vec![
+        MockResponse::get("/v1/coordinate/nodes", json!([row("n1", 0.0), row("n2", 0.002)])),
+        MockResponse::get(
             "/v1/coordinate/datacenters",
             json!([datacenter("dc1", row("n1", 0.0)), datacenter("dc2", row("n1", 0.05))]),
         ),
-        Answer::get("/v1/agent/self", json!({"Config": {"NodeName": "n1", "Datacenter": "dc1"}})),
+        MockResponse::get(
+            "/v1/agent/self",
+            json!({"Config": {"NodeName": "n1", "Datacenter": "dc1"}}),
+        ),
     ])
 }
 
@@ -28,11 +31,11 @@ fn server() -> Server {
 fn estimates_lan_and_wan_round_trip_time() {
     let server = server();
     let run = Run::against(&server);
-    let told = |text: &str| success(&format!("Estimated {text} coordinates)\n"));
-    assert_eq!(run.consul(&["rtt", "N2", "n1"]), told("N2 <-> n1 rtt: 3.000 ms (using LAN"));
-    assert_eq!(run.consul(&["rtt", "n2"]), told("n2 <-> n1 rtt: 3.000 ms (using LAN"));
-    let far = told("n1.dc2 <-> n1.dc1 rtt: 51.000 ms (using WAN");
-    assert_eq!(run.consul(&["rtt", "-wan", "n1.dc2"]), far);
+    let estimate = |text: &str| success(&format!("Estimated {text} coordinates)\n"));
+    assert_eq!(run.consul(&["rtt", "N2", "n1"]), estimate("N2 <-> n1 rtt: 3.000 ms (using LAN"));
+    assert_eq!(run.consul(&["rtt", "n2"]), estimate("n2 <-> n1 rtt: 3.000 ms (using LAN"));
+    let wan_estimate = estimate("n1.dc2 <-> n1.dc1 rtt: 51.000 ms (using WAN");
+    assert_eq!(run.consul(&["rtt", "-wan", "n1.dc2"]), wan_estimate);
 }
 
 #[test]
@@ -54,11 +57,11 @@ fn reports_unknown_nodes_and_bad_arguments() {
 
 #[test]
 fn uses_agent_coordinate_before_it_is_published() {
-    let own = json!({"Config": {"NodeName": "n1"}, "Coord": row("n1", 0.0)["Coord"]});
-    let server = Server::start(vec![
-        Answer::get("/v1/coordinate/nodes", json!([row("n2", 0.002)])),
-        Answer::get("/v1/agent/self", own),
+    let agent_self = json!({"Config": {"NodeName": "n1"}, "Coord": row("n1", 0.0)["Coord"]});
+    let server = MockServer::start(vec![
+        MockResponse::get("/v1/coordinate/nodes", json!([row("n2", 0.002)])),
+        MockResponse::get("/v1/agent/self", agent_self),
     ]);
-    let told = success("Estimated n2 <-> n1 rtt: 3.000 ms (using LAN coordinates)\n");
-    assert_eq!(Run::against(&server).consul(&["rtt", "n2"]), told);
+    let estimate = success("Estimated n2 <-> n1 rtt: 3.000 ms (using LAN coordinates)\n");
+    assert_eq!(Run::against(&server).consul(&["rtt", "n2"]), estimate);
 }

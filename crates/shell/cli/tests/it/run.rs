@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use cli::Environment;
 use cli::report::Console;
 
-use crate::server::Server;
+use crate::server::MockServer;
 
 /// Exit code and output of a command.
 #[derive(Debug, PartialEq, Eq)]
@@ -28,7 +28,7 @@ pub(crate) struct Run {
 
 impl Run {
     /// Points commands at `server`.
-    pub(crate) fn against(server: &Server) -> Self {
+    pub(crate) fn against(server: &MockServer) -> Self {
         Self::default().variable("CONSUL_HTTP_ADDR", &server.address)
     }
 
@@ -49,7 +49,7 @@ impl Run {
 
     /// Runs `consul` with the given arguments.
     pub(crate) fn consul(&self, line: &[&str]) -> Outcome {
-        let (out, err) = (Pipe::default(), Pipe::default());
+        let (out, err) = (CapturedOutput::default(), CapturedOutput::default());
         let mut variables = self.variables.clone();
         // No test may reach the real instance metadata service, so disable it unless a mock is set.
         if variables.get("AWS_EC2_METADATA_SERVICE_ENDPOINT").is_none_or(String::is_empty) {
@@ -79,15 +79,15 @@ pub(crate) fn failure(exit: i32, stderr: &str) -> Outcome {
 
 /// A shared in-memory writer that captures output.
 #[derive(Clone, Default)]
-struct Pipe(Arc<Mutex<Vec<u8>>>);
+struct CapturedOutput(Arc<Mutex<Vec<u8>>>);
 
-impl Pipe {
+impl CapturedOutput {
     fn text(&self) -> String {
         String::from_utf8_lossy(&self.0.lock().unwrap()).into_owned()
     }
 }
 
-impl Write for Pipe {
+impl Write for CapturedOutput {
     fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
         self.0.lock().unwrap().write(bytes)
     }
@@ -98,9 +98,9 @@ impl Write for Pipe {
 }
 
 /// A per-test temporary directory, removed on drop.
-pub(crate) struct Scratch(PathBuf);
+pub(crate) struct ScratchDir(PathBuf);
 
-impl Scratch {
+impl ScratchDir {
     pub(crate) fn new(name: &str) -> Self {
         let path = std::env::temp_dir().join(format!("cli-test-{}-{name}", std::process::id()));
         std::fs::create_dir_all(&path).unwrap();
@@ -116,7 +116,7 @@ impl Scratch {
     }
 }
 
-impl Drop for Scratch {
+impl Drop for ScratchDir {
     fn drop(&mut self) {
         drop(std::fs::remove_dir_all(&self.0));
     }

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 /// A scripted response for one method and path, regardless of the query string.
 #[derive(Clone, Debug)]
-pub(crate) struct Answer {
+pub(crate) struct MockResponse {
     method: String,
     path: String,
     status: u16,
@@ -18,7 +18,7 @@ pub(crate) struct Answer {
     body: Vec<u8>,
 }
 
-impl Answer {
+impl MockResponse {
     pub(crate) fn new(method: &str, path: &str, status: u16, body: &str) -> Self {
         let (method, path) = (method.to_owned(), path.to_owned());
         Self { method, path, status, index: None, header: None, body: body.as_bytes().to_vec() }
@@ -61,7 +61,7 @@ impl Answer {
 
 /// A request received by the mock server.
 #[derive(Clone, Debug)]
-pub(crate) struct Asked {
+pub(crate) struct RecordedRequest {
     /// Method and target, such as `GET /v1/peerings?stale=`.
     pub(crate) line: String,
     /// Headers, with lowercase names.
@@ -69,79 +69,84 @@ pub(crate) struct Asked {
     pub(crate) body: Vec<u8>,
 }
 
-impl Asked {
+impl RecordedRequest {
     pub(crate) fn json(&self) -> Value {
         serde_json::from_slice(&self.body).unwrap()
     }
 }
 
 /// A mock server on an ephemeral port. Its thread runs until the process exits.
-pub(crate) struct Server {
+pub(crate) struct MockServer {
     /// Listen address, as `127.0.0.1:port`.
     pub(crate) address: String,
-    asked: Arc<Mutex<Vec<Asked>>>,
+    requests: Arc<Mutex<Vec<RecordedRequest>>>,
 }
 
-impl Server {
+impl MockServer {
     /// Starts the server. Multiple responses for one method and path are served in order, and the
     /// last one repeats.
-    pub(crate) fn start(answers: Vec<Answer>) -> Self {
+    pub(crate) fn start(responses: Vec<MockResponse>) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap().to_string();
-        let asked = Arc::new(Mutex::new(Vec::new()));
-        let (record, answers) = (Arc::clone(&asked), Arc::new(Mutex::new(answers)));
+        let requests = Arc::new(Mutex::new(Vec::new()));
+        let (recorded, responses) = (Arc::clone(&requests), Arc::new(Mutex::new(responses)));
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
-                let (record, answers) = (Arc::clone(&record), Arc::clone(&answers));
-                std::thread::spawn(move || serve(stream, &record, &answers));
+                let (recorded, responses) = (Arc::clone(&recorded), Arc::clone(&responses));
+                std::thread::spawn(move || serve(stream, &recorded, &responses));
             }
         });
-        Self { address, asked }
+        Self { address, requests }
     }
 
     /// Returns the requests received so far.
-    pub(crate) fn asked(&self) -> Vec<Asked> {
-        self.asked.lock().unwrap().clone()
+    pub(crate) fn requests(&self) -> Vec<RecordedRequest> {
+        self.requests.lock().unwrap().clone()
     }
 
     /// Returns the request lines received so far.
-    pub(crate) fn lines(&self) -> Vec<String> {
-        self.asked().into_iter().map(|asked| asked.line).collect()
+    pub(crate) fn request_lines(&self) -> Vec<String> {
+        self.requests().into_iter().map(|request| request.line).collect()
     }
 }
 
-fn serve(stream: TcpStream, record: &Mutex<Vec<Asked>>, answers: &Mutex<Vec<Answer>>) {
+fn serve(
+    stream: TcpStream,
+    recorded: &Mutex<Vec<RecordedRequest>>,
+    responses: &Mutex<Vec<MockResponse>>,
+) {
     let mut reader = BufReader::new(stream.try_clone().unwrap());
     let mut writer = stream;
-    while let Some(asked) = read_request(&mut reader) {
-        let answer = next_answer(&asked, &mut answers.lock().unwrap());
-        record.lock().unwrap().push(asked);
-        let index = answer.index.map_or_else(String::new, |i| format!("X-Consul-Index: {i}\r\n"));
-        let header = answer.header.as_ref();
+    while let Some(request) = read_request(&mut reader) {
+        let response = next_response(&request, &mut responses.lock().unwrap());
+        recorded.lock().unwrap().push(request);
+        let index = response.index.map_or_else(String::new, |i| format!("X-Consul-Index: {i}\r\n"));
+        let header = response.header.as_ref();
         let header = header.map_or_else(String::new, |(name, text)| format!("{name}: {text}\r\n"));
         let head = format!(
             "HTTP/1.1 {} x\r\nContent-Length: {}\r\n{index}{header}\r\n",
-            answer.status,
-            answer.body.len()
+            response.status,
+            response.body.len()
         );
-        if writer.write_all(&[head.as_bytes(), &answer.body].concat()).is_err() {
+        if writer.write_all(&[head.as_bytes(), &response.body].concat()).is_err() {
             return;
         }
     }
 }
 
-fn next_answer(asked: &Asked, answers: &mut Vec<Answer>) -> Answer {
-    let line = asked.line.split('?').next().unwrap();
-    let fits = |answer: &Answer| format!("{} {}", answer.method, answer.path) == line;
-    let places: Vec<usize> = (0..answers.len()).filter(|i| fits(&answers[*i])).collect();
-    match places.as_slice() {
-        [] => Answer::new("", "", 599, &format!("unscripted: {line}")),
-        [only] => answers[*only].clone(),
-        [first, ..] => answers.remove(*first),
+fn next_response(request: &RecordedRequest, responses: &mut Vec<MockResponse>) -> MockResponse {
+    let line = request.line.split('?').next().unwrap();
+    let is_match =
+        |response: &MockResponse| format!("{} {}", response.method, response.path) == line;
+    let positions: Vec<usize> = (0..responses.len()).filter(|i| is_match(&responses[*i])).collect();
+    match positions.as_slice() {
+        [] => MockResponse::new("", "", 599, &format!("unscripted: {line}")),
+        [only] => responses[*only].clone(),
+        [first, ..] => responses.remove(*first),
     }
 }
 
-fn read_request(reader: &mut BufReader<TcpStream>) -> Option<Asked> {
+fn read_request(reader: &mut BufReader<TcpStream>) -> Option<RecordedRequest> {
     let mut line = String::new();
     reader.read_line(&mut line).ok().filter(|length| *length > 0)?;
     let line = line.trim().trim_end_matches(" HTTP/1.1").to_owned();
@@ -155,5 +160,5 @@ fn read_request(reader: &mut BufReader<TcpStream>) -> Option<Asked> {
     let length = headers.get("content-length").map_or(0, |length| length.parse().unwrap());
     let mut body = vec![0; length];
     reader.read_exact(&mut body).ok()?;
-    Some(Asked { line, headers, body })
+    Some(RecordedRequest { line, headers, body })
 }

@@ -2,16 +2,22 @@
 
 use serde_json::{Value, json};
 
-use crate::run::{Run, Scratch, failure, success};
-use crate::server::{Answer, Server};
+use crate::run::{Run, ScratchDir, failure, success};
+use crate::server::{MockResponse, MockServer};
 
-fn bodies(server: &Server) -> Vec<Value> {
-    server.asked().iter().filter(|asked| !asked.body.is_empty()).map(|asked| asked.json()).collect()
+fn bodies(server: &MockServer) -> Vec<Value> {
+    server
+        .requests()
+        .iter()
+        .filter(|request| !request.body.is_empty())
+        .map(|request| request.json())
+        .collect()
 }
 
 #[test]
 fn registers_service_from_flags() {
-    let server = Server::start(vec![Answer::new("PUT", "/v1/agent/service/register", 200, "")]);
+    let server =
+        MockServer::start(vec![MockResponse::new("PUT", "/v1/agent/service/register", 200, "")]);
     let line = [
         "services",
         "register",
@@ -33,12 +39,12 @@ fn registers_service_from_flags() {
 
 #[test]
 fn registers_and_deregisters_services_from_files() {
-    let server = Server::start(vec![
-        Answer::new("PUT", "/v1/agent/service/register", 200, ""),
-        Answer::new("PUT", "/v1/agent/service/deregister/web-1", 200, ""),
-        Answer::new("PUT", "/v1/agent/service/deregister/db", 200, ""),
+    let server = MockServer::start(vec![
+        MockResponse::new("PUT", "/v1/agent/service/register", 200, ""),
+        MockResponse::new("PUT", "/v1/agent/service/deregister/web-1", 200, ""),
+        MockResponse::new("PUT", "/v1/agent/service/deregister/db", 200, ""),
     ]);
-    let scratch = Scratch::new("services");
+    let scratch = ScratchDir::new("services");
     let web = "service {\n name = \"web\"\n id = \"web-1\"\n enable_tag_override = true\n \
                check { ttl = \"10s\" }\n connect { sidecar_service { } }\n}\n";
     scratch.write("web.hcl", web);
@@ -57,8 +63,9 @@ fn registers_and_deregisters_services_from_files() {
 
 #[test]
 fn flags_merge_into_one_service_but_not_several() {
-    let server = Server::start(vec![Answer::new("PUT", "/v1/agent/service/register", 200, "")]);
-    let scratch = Scratch::new("services-flags");
+    let server =
+        MockServer::start(vec![MockResponse::new("PUT", "/v1/agent/service/register", 200, "")]);
+    let scratch = ScratchDir::new("services-flags");
     scratch.write("web.hcl", "service { name = \"web\" port = 80 meta { a = \"1\" } }");
     scratch.write("db.hcl", "service { name = \"db\" }");
     let run = Run::against(&server).directory(scratch.path());
@@ -75,12 +82,13 @@ fn flags_merge_into_one_service_but_not_several() {
 
 #[test]
 fn misspelled_field_error_includes_position() {
-    let scratch = Scratch::new("services-field");
+    let scratch = ScratchDir::new("services-field");
     scratch.write("web.hcl", "service {\n  name = \"web\"\n  prot = 80\n}\n");
     let run = Run::default().directory(scratch.path());
     let outcome = run.consul(&["services", "register", "web.hcl"]);
-    let place = "invalid config key service.prot (line 3, column 3; did you mean service.port?)";
-    assert!(outcome.exit == 1 && outcome.stderr.contains(place), "{outcome:?}");
+    let located_error =
+        "invalid config key service.prot (line 3, column 3; did you mean service.port?)";
+    assert!(outcome.exit == 1 && outcome.stderr.contains(located_error), "{outcome:?}");
     assert!(outcome.stderr.starts_with("Error: failed to parse web.hcl: "), "{outcome:?}");
 }
 
@@ -88,9 +96,9 @@ fn misspelled_field_error_includes_position() {
 fn export_prints_agent_warnings() {
     let path = "/v1/config/exported-services/default";
     let warning = "no service \"weeb\" is registered; did you mean web?";
-    let server = Server::start(vec![
-        Answer::new("GET", path, 404, ""),
-        Answer::put("/v1/config", true).warning(warning),
+    let server = MockServer::start(vec![
+        MockResponse::new("GET", path, 404, ""),
+        MockResponse::put("/v1/config", true).warning(warning),
     ]);
     let line = ["services", "export", "-name=weeb", "-consumer-peers=a"];
     let outcome = Run::against(&server).consul(&line);
@@ -133,10 +141,10 @@ fn export_preserves_entry_and_uses_cas() {
         "Meta": { "k": "v" }, "Hash": 1, "CreateIndex": 5, "ModifyIndex": 9,
     });
     let path = "/v1/config/exported-services/default";
-    let server = Server::start(vec![
-        Answer::get(path, entry),
-        Answer::put("/v1/config", true),
-        Answer::put("/v1/config", false),
+    let server = MockServer::start(vec![
+        MockResponse::get(path, entry),
+        MockResponse::put("/v1/config", true),
+        MockResponse::put("/v1/config", false),
     ]);
     let run = Run::against(&server);
     let line = ["services", "export", "-name=db", "-consumer-peers=a,b"];
@@ -151,7 +159,7 @@ fn export_preserves_entry_and_uses_cas() {
         "Meta": { "k": "v" }, "CreateIndex": 5, "ModifyIndex": 9,
     });
     assert_eq!(bodies(&server), [body]);
-    assert_eq!(server.lines()[1], "PUT /v1/config?cas=9");
+    assert_eq!(server.request_lines()[1], "PUT /v1/config?cas=9");
     let text = "Config entry was changed during update. Please try again\n";
     assert_eq!(run.consul(&line), failure(1, text));
 }
@@ -160,13 +168,13 @@ fn export_preserves_entry_and_uses_cas() {
 fn first_export_creates_the_entry() {
     let path = "/v1/config/exported-services/default";
     let missing = "Config entry not found for \"exported-services\" / \"default\"";
-    let server = Server::start(vec![
-        Answer::new("GET", path, 404, missing),
-        Answer::put("/v1/config", true),
+    let server = MockServer::start(vec![
+        MockResponse::new("GET", path, 404, missing),
+        MockResponse::put("/v1/config", true),
     ]);
     let line = ["services", "export", "-name=db", "-consumer-peers=a"];
     assert_eq!(Run::against(&server).consul(&line).exit, 0);
-    assert_eq!(server.lines()[1], "PUT /v1/config?cas=0");
+    assert_eq!(server.request_lines()[1], "PUT /v1/config?cas=0");
     let services = json!([{ "Name": "db", "Consumers": [{ "Peer": "a" }] }]);
     let body = json!({ "Kind": "exported-services", "Name": "default", "Services": services });
     assert_eq!(bodies(&server), [body]);
@@ -179,9 +187,12 @@ fn first_export_creates_the_entry() {
 #[test]
 fn prints_exported_and_imported_services() {
     let row = |name: &str, peer: &str| json!({ "Service": name, "Consumers": { "Peers": [peer] } });
-    let server = Server::start(vec![
-        Answer::get("/v1/exported-services", vec![row("web", "a"), row("db", "b")]),
-        Answer::get("/v1/imported-services", json!([{ "Service": "web", "SourcePeer": "east" }])),
+    let server = MockServer::start(vec![
+        MockResponse::get("/v1/exported-services", vec![row("web", "a"), row("db", "b")]),
+        MockResponse::get(
+            "/v1/imported-services",
+            json!([{ "Service": "web", "SourcePeer": "east" }]),
+        ),
     ]);
     let run = Run::against(&server);
     let exported = |line: &[&str]| run.consul(&[&["services", "exported-services"], line].concat());
@@ -190,8 +201,8 @@ fn prints_exported_and_imported_services() {
     assert_eq!(filtered, success("Service  Consumer Peers\ndb       b\n"));
     let filtered = exported(&["-filter", "Service == nope"]);
     assert_eq!(filtered, success("No exported services found\n"));
-    let wrong = exported(&["-filter", "Nope == 1"]).stderr;
-    assert!(wrong.starts_with("Error while creating filter: "), "{wrong}");
+    let filter_error = exported(&["-filter", "Nope == 1"]).stderr;
+    assert!(filter_error.starts_with("Error while creating filter: "), "{filter_error}");
     let imported = run.consul(&["services", "imported-services"]);
     assert_eq!(imported, success("Service  Source Peer\nweb      east\n"));
     let json = run.consul(&["services", "imported-services", "-format=json"]).stdout;
@@ -200,9 +211,9 @@ fn prints_exported_and_imported_services() {
 
 #[test]
 fn config_write_and_delete_support_cas() {
-    let server = Server::start(vec![
-        Answer::put("/v1/config", false),
-        Answer::delete("/v1/config/exported-services/default", false),
+    let server = MockServer::start(vec![
+        MockResponse::put("/v1/config", false),
+        MockResponse::delete("/v1/config/exported-services/default", false),
     ]);
     let run = Run::against(&server).stdin("Kind = \"exported-services\"\nName = \"default\"\n");
     let outcome = run.consul(&["config", "write", "-cas", "-modify-index=7", "-"]);
@@ -212,7 +223,7 @@ fn config_write_and_delete_support_cas() {
     let text = "Config entry not deleted: exported-services/default\n";
     assert_eq!(run.consul(&line), failure(1, text));
     assert_eq!(
-        server.lines(),
+        server.request_lines(),
         ["PUT /v1/config?cas=7", "DELETE /v1/config/exported-services/default?cas=7"]
     );
 }
@@ -243,7 +254,7 @@ fn validates_config_arguments() {
 
 #[test]
 fn validate_checks_files_without_an_agent() {
-    let scratch = Scratch::new("validate");
+    let scratch = ScratchDir::new("validate");
     scratch.write("good.hcl", "data_dir = \"data\"\ndatacenter = \"dc1\"\n");
     scratch.write("bad.json", r#"{"data_dir": "data", "nosuch": 1}"#);
     let run = Run::default().directory(scratch.path());
@@ -253,7 +264,7 @@ fn validate_checks_files_without_an_agent() {
     assert_eq!((bad.exit, bad.stdout.as_str()), (1, ""));
     let start = "Config validation failed: failed to parse bad.json: ";
     assert!(bad.stderr.starts_with(start) && bad.stderr.contains("nosuch"), "{}", bad.stderr);
-    for (text, said) in [
+    for (text, message) in [
         (&b"service { port = 1 }"[..], "services[0]: Missing service name (more.hcl line 1)"),
         (
             b"# gr\xfcn",
@@ -262,7 +273,7 @@ fn validate_checks_files_without_an_agent() {
     ] {
         std::fs::write(scratch.path().join("more.hcl"), text).unwrap();
         let outcome = run.consul(&["validate", "good.hcl", "more.hcl"]);
-        assert_eq!(outcome, failure(1, &format!("Config validation failed: {said}\n")));
+        assert_eq!(outcome, failure(1, &format!("Config validation failed: {message}\n")));
     }
     assert_eq!(
         run.consul(&["validate"]),

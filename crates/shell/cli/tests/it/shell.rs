@@ -6,10 +6,10 @@ use crate::run::{Run, success};
 
 #[test]
 fn completion_prints_candidates_without_running_command() {
-    let asked =
+    let complete =
         |line: &str| Run::default().variable("COMP_LINE", line).consul(&["consul", "m", "consul"]);
-    assert_eq!(asked("consul m"), success("maint\nmembers\nmonitor\n"));
-    assert_eq!(asked("consul leave "), success(""));
+    assert_eq!(complete("consul m"), success("maint\nmembers\nmonitor\n"));
+    assert_eq!(complete("consul leave "), success(""));
     let before_the_cursor =
         Run::default().variable("COMP_LINE", "consul m x").variable("COMP_POINT", "8");
     assert_eq!(before_the_cursor.consul(&[]).stdout, "maint\nmembers\nmonitor\n");
@@ -20,8 +20,11 @@ fn install_adds_one_line_and_preserves_startup_files() {
     let home = tempfile::tempdir().unwrap();
     let path = |name: &str| home.path().join(name);
     let run = Run::default().variable("HOME", home.path().to_str().unwrap());
-    let none = run.consul(&["-autocomplete-install"]);
-    assert!(none.exit == 1 && none.stderr.starts_with("Found no ~/.bashrc"), "{none:?}");
+    let no_shell_files = run.consul(&["-autocomplete-install"]);
+    assert!(
+        no_shell_files.exit == 1 && no_shell_files.stderr.starts_with("Found no ~/.bashrc"),
+        "{no_shell_files:?}"
+    );
 
     // No trailing newline, and a completion line for another binary.
     fs::write(path("real"), "complete -C /old/consul consul\nalias a=b").unwrap();

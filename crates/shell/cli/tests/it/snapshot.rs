@@ -2,8 +2,8 @@
 
 use std::os::unix::fs::PermissionsExt;
 
-use crate::run::{Run, Scratch, failure, success};
-use crate::server::{Answer, Server};
+use crate::run::{Run, ScratchDir, failure, success};
+use crate::server::{MockResponse, MockServer};
 use serde_json::json;
 
 /// Builds an archive with two KV entries.
@@ -24,8 +24,8 @@ pub(crate) fn archive() -> Vec<u8> {
     bytes
 }
 
-fn scratch(name: &str) -> (Scratch, Run) {
-    let scratch = Scratch::new(name);
+fn scratch(name: &str) -> (ScratchDir, Run) {
+    let scratch = ScratchDir::new(name);
     std::fs::write(scratch.path().join("a.snap"), archive()).unwrap();
     let run = Run::default().directory(scratch.path());
     (scratch, run)
@@ -33,11 +33,12 @@ fn scratch(name: &str) -> (Scratch, Run) {
 
 #[test]
 fn save_appends_node_and_status_to_file_name() {
-    let scratch = Scratch::new("snapshot-append");
-    let own = json!({"Config": {"NodeName": "a/b"}, "Stats": {"consul": {"leader": "true"}}});
-    let server = Server::start(vec![
-        Answer::get("/v1/agent/self", own),
-        Answer::bytes("GET", "/v1/snapshot", &archive()).index(8),
+    let scratch = ScratchDir::new("snapshot-append");
+    let agent_self =
+        json!({"Config": {"NodeName": "a/b"}, "Stats": {"consul": {"leader": "true"}}});
+    let server = MockServer::start(vec![
+        MockResponse::get("/v1/agent/self", agent_self),
+        MockResponse::bytes("GET", "/v1/snapshot", &archive()).index(8),
     ]);
     let run = Run::against(&server).directory(scratch.path());
     let outcome = run.consul(&["snapshot", "save", "-append-filename=status,node", "b.snap"]);
@@ -47,10 +48,10 @@ fn save_appends_node_and_status_to_file_name() {
 #[test]
 fn save_verifies_and_writes_owner_only_file() {
     let (scratch, _) = scratch("snapshot-save");
-    let own = json!({"Config": {"Version": "1.22.0", "Datacenter": "east"}});
-    let server = Server::start(vec![
-        Answer::get("/v1/agent/self", own),
-        Answer::bytes("GET", "/v1/snapshot", &archive()).index(8),
+    let agent_self = json!({"Config": {"Version": "1.22.0", "Datacenter": "east"}});
+    let server = MockServer::start(vec![
+        MockResponse::get("/v1/agent/self", agent_self),
+        MockResponse::bytes("GET", "/v1/snapshot", &archive()).index(8),
     ]);
     let run = Run::against(&server).directory(scratch.path());
     let saved = success("Saved and verified snapshot to index 8\n");
@@ -60,41 +61,47 @@ fn save_verifies_and_writes_owner_only_file() {
     let path = scratch.path().join("b-1.22.0-east.snap");
     assert_eq!(std::fs::read(&path).unwrap(), archive());
     assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o600);
-    let wrong = "Unknown value of -append-filename: \"host\"; use version, dc, node or status\n";
+    let error_text =
+        "Unknown value of -append-filename: \"host\"; use version, dc, node or status\n";
     let line = ["snapshot", "save", "-append-filename=host", "b.snap"];
-    assert_eq!(run.consul(&line), failure(1, wrong));
+    assert_eq!(run.consul(&line), failure(1, error_text));
 }
 
 #[test]
 fn truncated_download_keeps_existing_file() {
     let (scratch, _) = scratch("snapshot-broken");
-    let whole = archive();
-    let server =
-        Server::start(vec![Answer::bytes("GET", "/v1/snapshot", &whole[..whole.len() - 1])]);
+    let complete = archive();
+    let server = MockServer::start(vec![MockResponse::bytes(
+        "GET",
+        "/v1/snapshot",
+        &complete[..complete.len() - 1],
+    )]);
     let run = Run::against(&server).directory(scratch.path());
-    let said = "Error verifying snapshot file: the archive is truncated: copy or save it again\n";
-    assert_eq!(run.consul(&["snapshot", "save", "a.snap"]), failure(1, said));
-    assert_eq!(std::fs::read(scratch.path().join("a.snap")).unwrap(), whole);
+    let message =
+        "Error verifying snapshot file: the archive is truncated: copy or save it again\n";
+    assert_eq!(run.consul(&["snapshot", "save", "a.snap"]), failure(1, message));
+    assert_eq!(std::fs::read(scratch.path().join("a.snap")).unwrap(), complete);
     assert_eq!(std::fs::read_dir(scratch.path()).unwrap().count(), 1);
 }
 
 #[test]
 fn restore_uploads_file_and_prints_warnings() {
     let (scratch, _) = scratch("snapshot-restore");
-    let server =
-        Server::start(vec![Answer::new("PUT", "/v1/snapshot", 200, "").warning("2 rows left out")]);
+    let server = MockServer::start(vec![
+        MockResponse::new("PUT", "/v1/snapshot", 200, "").warning("2 rows left out"),
+    ]);
     let run = Run::against(&server).directory(scratch.path());
     let outcome = run.consul(&["snapshot", "restore", "a.snap"]);
     assert_eq!((outcome.exit, &*outcome.stdout), (0, "Restored snapshot\n"));
     assert_eq!(outcome.stderr, "Warning: 2 rows left out\n");
-    assert_eq!(server.asked()[0].body, archive());
+    assert_eq!(server.requests()[0].body, archive());
 }
 
 #[test]
 fn inspect_uses_consul_layout() {
     let (_scratch, run) = scratch("snapshot-inspect");
-    let shown = run.consul(&["snapshot", "inspect", "-kvdetails", "a.snap"]);
-    let text = &shown.stdout;
+    let output = run.consul(&["snapshot", "inspect", "-kvdetails", "a.snap"]);
+    let text = &output.stdout;
     assert!(text.starts_with(" ID           2-8-1700\n Size         "), "{text}");
     for part in [
         "\n Index        8\n Term         2\n Version      2\n\n Type       Count      Size\n",
@@ -103,18 +110,18 @@ fn inspect_uses_consul_layout() {
     ] {
         assert!(text.contains(part), "{part}\nin\n{text}");
     }
-    let shown =
+    let output =
         run.consul(&["snapshot", "inspect", "-format=json", "-kvdetails", "-kvdepth=1", "a.snap"]);
-    let shown: serde_json::Value = serde_json::from_str(&shown.stdout).unwrap();
-    assert_eq!((&shown["Meta"]["Index"], &shown["StatsKV"][0]["Count"]), (&json!(8), &json!(2)));
+    let output: serde_json::Value = serde_json::from_str(&output.stdout).unwrap();
+    assert_eq!((&output["Meta"]["Index"], &output["StatsKV"][0]["Count"]), (&json!(8), &json!(2)));
 }
 
 #[test]
 fn decode_prints_one_record_per_line() {
     let (_scratch, run) = scratch("snapshot-decode");
-    let shown = run.consul(&["snapshot", "decode", "a.snap"]);
+    let output = run.consul(&["snapshot", "decode", "a.snap"]);
     let lines: Vec<serde_json::Value> =
-        shown.stdout.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+        output.stdout.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     let kinds: Vec<&serde_json::Value> = lines.iter().map(|line| &line["Type"]).collect();
     assert_eq!(kinds, ["SnapshotHeader", "kv", "kv"]);
     assert_eq!(lines[1]["Data"]["Row"]["Key"], "app/a/1");
@@ -124,9 +131,9 @@ fn decode_prints_one_record_per_line() {
 fn reports_missing_file() {
     let (_scratch, run) = scratch("snapshot-missing");
     let missing = "Error opening snapshot file: open no.snap: no such file or directory\n";
-    for verb in ["inspect", "decode", "restore"] {
-        assert_eq!(run.consul(&["snapshot", verb, "no.snap"]), failure(1, missing));
-        assert_eq!(run.consul(&["snapshot", verb]), failure(1, "Missing FILE argument\n"));
+    for subcommand in ["inspect", "decode", "restore"] {
+        assert_eq!(run.consul(&["snapshot", subcommand, "no.snap"]), failure(1, missing));
+        assert_eq!(run.consul(&["snapshot", subcommand]), failure(1, "Missing FILE argument\n"));
     }
 }
 
@@ -134,11 +141,11 @@ fn reports_missing_file() {
 fn consul_snapshots_use_consul_type_names_and_hide_secrets() {
     let archives = concat!(env!("CARGO_MANIFEST_DIR"), "/../../pure/state/tests/archives");
     let run = Run::default().directory(archives.into());
-    let shown = run.consul(&["snapshot", "inspect", "1.22-accepts.snap"]).stdout;
+    let output = run.consul(&["snapshot", "inspect", "1.22-accepts.snap"]).stdout;
     let rows: Vec<Vec<&str>> =
-        shown.lines().map(|line| line.split_whitespace().collect()).collect();
+        output.lines().map(|line| line.split_whitespace().collect()).collect();
     for row in [["Register", "27", "24KB"], ["ConfigEntry", "26", "15.6KB"]] {
-        assert!(rows.iter().any(|shown| *shown == row), "{row:?}\nin\n{shown}");
+        assert!(rows.iter().any(|output| *output == row), "{row:?}\nin\n{output}");
     }
     let decoded = run.consul(&["snapshot", "decode", "1.22-accepts.snap"]).stdout;
     assert!(decoded.contains(r#""Type":"ACLToken"}"#));

@@ -11,25 +11,26 @@ use std::{
 
 use cli::{Environment, report::Console};
 
-use crate::run::{Run, Scratch, failure, success};
-use crate::server::{Answer, Server};
+use crate::run::{Run, ScratchDir, failure, success};
+use crate::server::{MockResponse, MockServer};
 use crate::snapshot::archive;
 
 const SAVED: &str = "Saved and verified snapshot to index 8\n";
 
-fn named_pipe(scratch: &Scratch) -> PathBuf {
+fn named_pipe(scratch: &ScratchDir) -> PathBuf {
     let path = scratch.path().join("pipe");
     assert!(Command::new("mkfifo").arg(&path).status().unwrap().success());
     path
 }
 
-fn serving_archive() -> Answer {
-    Answer::bytes("GET", "/v1/snapshot", &archive())
+fn archive_response() -> MockResponse {
+    MockResponse::bytes("GET", "/v1/snapshot", &archive())
 }
 
 #[test]
 fn save_writes_to_named_pipe_without_replacing_it() {
-    let (scratch, server) = (Scratch::new("save-pipe"), Server::start(vec![serving_archive()]));
+    let (scratch, server) =
+        (ScratchDir::new("save-pipe"), MockServer::start(vec![archive_response()]));
     let pipe = named_pipe(&scratch);
     let reader = thread::spawn(move || fs::read(pipe).unwrap());
     let run = Run::against(&server).directory(scratch.path());
@@ -42,7 +43,8 @@ fn save_writes_to_named_pipe_without_replacing_it() {
 #[cfg(target_os = "linux")]
 #[test]
 fn save_fails_on_full_device_or_directory() {
-    let (scratch, server) = (Scratch::new("save-device"), Server::start(vec![serving_archive()]));
+    let (scratch, server) =
+        (ScratchDir::new("save-device"), MockServer::start(vec![archive_response()]));
     std::os::unix::fs::symlink("/dev/full", scratch.path().join("full")).unwrap();
     let run = Run::against(&server).directory(scratch.path());
     let full = "Error writing snapshot file: full: No space left on device (os error 28)\n";
@@ -54,18 +56,19 @@ fn save_fails_on_full_device_or_directory() {
 
 #[test]
 fn inspect_reads_a_named_pipe() {
-    let scratch = Scratch::new("inspect-pipe");
+    let scratch = ScratchDir::new("inspect-pipe");
     let pipe = named_pipe(&scratch);
     let writer = thread::spawn(move || fs::write(pipe, archive()).unwrap());
-    let shown = Run::default().directory(scratch.path()).consul(&["snapshot", "inspect", "pipe"]);
-    assert!(shown.stdout.contains("\n kv         2 "), "{shown:?}");
+    let output = Run::default().directory(scratch.path()).consul(&["snapshot", "inspect", "pipe"]);
+    assert!(output.stdout.contains("\n kv         2 "), "{output:?}");
     writer.join().unwrap();
 }
 
 #[test]
 fn save_prints_unrestorable_archive_warning() {
-    let scratch = Scratch::new("save-warning");
-    let server = Server::start(vec![serving_archive().warning("this snapshot cannot be restored")]);
+    let scratch = ScratchDir::new("save-warning");
+    let server =
+        MockServer::start(vec![archive_response().warning("this snapshot cannot be restored")]);
     let saved = Run::against(&server).directory(scratch.path()).consul(&["snapshot", "save", "a"]);
     assert_eq!((saved.exit, &*saved.stdout), (0, SAVED));
     assert_eq!(saved.stderr, "Warning: this snapshot cannot be restored\n");
@@ -73,10 +76,11 @@ fn save_prints_unrestorable_archive_warning() {
 
 #[test]
 fn restore_prints_each_warning_once() {
-    let scratch = Scratch::new("restore-warnings");
+    let scratch = ScratchDir::new("restore-warnings");
     scratch.write("a.snap", "x");
-    let response = Answer::new("PUT", "/v1/snapshot", 200, "one\ntwo\nthree\n").warning("one");
-    let server = Server::start(vec![response]);
+    let response =
+        MockResponse::new("PUT", "/v1/snapshot", 200, "one\ntwo\nthree\n").warning("one");
+    let server = MockServer::start(vec![response]);
     let run = Run::against(&server).directory(scratch.path());
     let restored = run.consul(&["snapshot", "restore", "a.snap"]);
     assert_eq!(restored.stderr, "Warning: one\nWarning: two\nWarning: three\n");
@@ -84,10 +88,12 @@ fn restore_prints_each_warning_once() {
 
 #[test]
 fn progress_is_shown_on_terminal_and_then_cleared() {
-    let scratch = Scratch::new("snapshot-progress");
-    let server =
-        Server::start(vec![serving_archive(), Answer::new("PUT", "/v1/snapshot", 200, "")]);
-    let lines = |verb: &str| {
+    let scratch = ScratchDir::new("snapshot-progress");
+    let server = MockServer::start(vec![
+        archive_response(),
+        MockResponse::new("PUT", "/v1/snapshot", 200, ""),
+    ]);
+    let lines = |subcommand: &str| {
         let screen = scratch.path().join("screen");
         let console = Console::new(Box::new(io::sink()), Box::new(io::sink()));
         let environment = Environment {
@@ -96,11 +102,11 @@ fn progress_is_shown_on_terminal_and_then_cleared() {
             console: console.with_terminal(Box::new(File::create(&screen).unwrap())),
             directory: scratch.path(),
         };
-        let argv = ["snapshot", verb, "a.snap"].map(str::to_owned).into();
+        let argv = ["snapshot", subcommand, "a.snap"].map(str::to_owned).into();
         assert_eq!(cli::run_in(argv, environment), 0);
-        let shown = fs::read_to_string(screen).unwrap();
-        assert!(shown.ends_with("   \r"), "{shown:?}");
-        shown.split('\r').map(|line| line.trim_end().to_owned()).collect::<Vec<_>>()
+        let output = fs::read_to_string(screen).unwrap();
+        assert!(output.ends_with("   \r"), "{output:?}");
+        output.split('\r').map(|line| line.trim_end().to_owned()).collect::<Vec<_>>()
     };
     assert_eq!(lines("save"), ["", "Saving snapshot: 0 MiB", "", ""]);
     assert_eq!(

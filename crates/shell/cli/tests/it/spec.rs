@@ -11,7 +11,7 @@ const TENANCY: &str = "namespace partition";
 
 /// Command path, shared flag groups (`C` client, `S` server, `M` namespace and partition, `P`
 /// partition only), and command-specific flags.
-const TABLE: &[(&str, &str, &str)] = &[
+const EXPECTED_FLAGS: &[(&str, &str, &str)] = &[
     (
         "acl auth-method create",
         "CSM",
@@ -214,8 +214,9 @@ const WITHOUT_FLAGS: &[&str] = &[
 
 #[test]
 fn every_command_has_consul_flags() {
-    for (path, groups, own) in TABLE {
-        let mut expected: BTreeSet<&str> = own.split(' ').filter(|name| !name.is_empty()).collect();
+    for (path, groups, command_flags) in EXPECTED_FLAGS {
+        let mut expected: BTreeSet<&str> =
+            command_flags.split(' ').filter(|name| !name.is_empty()).collect();
         for group in groups.chars() {
             expected.extend(match group {
                 'C' => CLIENT.split(' ').collect::<Vec<_>>(),
@@ -239,7 +240,10 @@ fn every_command_has_consul_flags() {
 
 #[test]
 fn flag_table_covers_every_command() {
-    let known: BTreeSet<&str> =
-        TABLE.iter().map(|(path, ..)| *path).chain(WITHOUT_FLAGS.iter().copied()).collect();
+    let known: BTreeSet<&str> = EXPECTED_FLAGS
+        .iter()
+        .map(|(path, ..)| *path)
+        .chain(WITHOUT_FLAGS.iter().copied())
+        .collect();
     assert_eq!(cli::commands().into_iter().collect::<BTreeSet<_>>(), known);
 }

@@ -5,8 +5,8 @@ use std::net::TcpListener;
 
 use serde_json::json;
 
-use crate::run::{Run, Scratch, failure, success};
-use crate::server::{Answer, Server};
+use crate::run::{Run, ScratchDir, failure, success};
+use crate::server::{MockResponse, MockServer};
 
 #[test]
 fn monitor_streams_until_agent_closes() {
@@ -17,9 +17,9 @@ fn monitor_streams_until_agent_closes() {
         let mut request = [0; 4096];
         let length = stream.read(&mut request).unwrap();
         // Line boundaries need not match chunk boundaries.
-        let answer = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n\
+        let response = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n\
                       9\r\n[INFO] a\n\r\n7\r\n[INFO] \r\n6\r\nb\nlast\r\n0\r\n\r\n";
-        stream.write_all(answer.as_bytes()).unwrap();
+        stream.write_all(response.as_bytes()).unwrap();
         String::from_utf8_lossy(&request[..length]).into_owned()
     });
     let line = ["monitor", "-log-level=debug", "-log-json", "-http-addr", &address];
@@ -33,23 +33,23 @@ fn monitor_streams_until_agent_closes() {
 
 #[test]
 fn monitor_fails_on_permission_denied() {
-    let server = Server::start(vec![Answer::new("GET", "/v1/agent/monitor", 403, "no")]);
+    let server = MockServer::start(vec![MockResponse::new("GET", "/v1/agent/monitor", 403, "no")]);
     let text = "Error starting monitor: Unexpected response code: 403 (no)\n";
     assert_eq!(Run::against(&server).consul(&["monitor"]), failure(1, text));
 }
 
-fn leader() -> Answer {
-    Answer::get("/v1/status/leader", "127.0.0.1:8300")
+fn leader() -> MockResponse {
+    MockResponse::get("/v1/status/leader", "127.0.0.1:8300")
 }
 
 #[test]
 fn watch_without_handler_prints_first_result() {
     let row = json!({ "Key": "k", "Value": "aGk=" });
-    let server = Server::start(vec![
+    let server = MockServer::start(vec![
         leader(),
-        Answer::get("/v1/kv/k", vec![row]).index(5),
-        Answer::get("/v1/catalog/services", json!({ "web": ["a"] })).index(5),
-        Answer::new("GET", "/v1/kv/absent", 404, "").index(5),
+        MockResponse::get("/v1/kv/k", vec![row]).index(5),
+        MockResponse::get("/v1/catalog/services", json!({ "web": ["a"] })).index(5),
+        MockResponse::new("GET", "/v1/kv/absent", 404, "").index(5),
     ]);
     let run = Run::against(&server);
     let watch = |line: &[&str]| run.consul(&[&["watch"], line].concat());
@@ -62,14 +62,15 @@ fn watch_without_handler_prints_first_result() {
 
 #[test]
 fn watch_runs_handler_on_each_change_until_it_fails() {
-    let answer = |services, index| Answer::get("/v1/catalog/services", services).index(index);
-    let server = Server::start(vec![
+    let response =
+        |services, index| MockResponse::get("/v1/catalog/services", services).index(index);
+    let server = MockServer::start(vec![
         leader(),
-        answer(json!({ "a": [] }), 5),
-        answer(json!({ "a": [] }), 6),
-        answer(json!({ "a": [], "b": [] }), 7),
+        response(json!({ "a": [] }), 5),
+        response(json!({ "a": [] }), 6),
+        response(json!({ "a": [], "b": [] }), 7),
     ]);
-    let scratch = Scratch::new("watch");
+    let scratch = ScratchDir::new("watch");
     let log = scratch.path().join("log");
     // The handler logs its input and fails once it sees service `b`.
     let script = format!(
@@ -81,7 +82,7 @@ fn watch_runs_handler_on_each_change_until_it_fails() {
     let record = std::fs::read_to_string(log).unwrap();
     assert_eq!(record, "5 {\"a\":[]}\n7 {\"a\":[],\"b\":[]}\n");
     assert_eq!(
-        server.lines()[1..],
+        server.request_lines()[1..],
         [
             "GET /v1/catalog/services",
             "GET /v1/catalog/services?index=5",
@@ -98,7 +99,7 @@ fn watch_reports_bad_flags_and_agent_errors() {
     let outcome =
         Run::default().consul(&["watch", "-type=service", "-service=x", "-passingonly=x"]);
     assert_eq!(outcome, failure(1, "Failed to parse passingonly flag: \"x\" is not a boolean\n"));
-    let server = Server::start(vec![Answer::new("GET", "/v1/status/leader", 500, "no")]);
+    let server = MockServer::start(vec![MockResponse::new("GET", "/v1/status/leader", 500, "no")]);
     let text = "Error querying Consul agent: Unexpected response code: 500 (no)\n";
     assert_eq!(Run::against(&server).consul(&["watch", "-type=nodes"]), failure(1, text));
 }

@@ -46,16 +46,16 @@ patch release. Service `Ports`, token `Name`, `TokenNameFormat`, `OIDCClientUseP
 
 #[test]
 fn absent_list_names_only_missing_consul_features() {
-    let here: BTreeSet<&str> =
+    let implemented: BTreeSet<&str> =
         http_api::endpoints().map(|(path, _)| path).chain(cli::commands()).collect();
-    let official: BTreeSet<&str> =
+    let consul_names: BTreeSet<&str> =
         lines(ENDPOINTS).filter_map(|line| line.split(' ').next()).chain(lines(COMMANDS)).collect();
     for name in absent().keys() {
         assert!(
-            official.contains(name),
+            consul_names.contains(name),
             "`{name}` in absent.txt is not a Consul endpoint or command"
         );
-        assert!(!here.contains(name), "`{name}` is implemented: remove it from absent.txt");
+        assert!(!implemented.contains(name), "`{name}` is implemented: remove it from absent.txt");
     }
 }
 
@@ -63,67 +63,75 @@ pub(crate) fn page(differences: &str) -> String {
     let differs = |name: &str| subjects(differences).any(|subject| mentions(subject, name));
     let mut page = INTRODUCTION.to_owned();
 
-    let here: BTreeMap<_, _> = http_api::endpoints().collect();
+    let implemented: BTreeMap<_, _> = http_api::endpoints().collect();
     page.push_str("\n## HTTP API\n\n| Endpoint | Methods | Status |\n| --- | --- | --- |\n");
     for line in lines(ENDPOINTS) {
         let (path, methods) = line.split_once(' ').unwrap();
-        let official: Vec<_> = methods.split(',').collect();
-        let verdict = here.get(path).map(|ours| {
-            let lacking: Vec<_> = official.iter().filter(|one| !ours.contains(one)).collect();
-            let more: Vec<_> = ours.iter().filter(|one| !official.contains(one)).collect();
-            assert!(lacking.is_empty(), "{path} does not accept {lacking:?}");
-            (differs(path), more.iter().map(|method| (**method).to_owned()).collect())
+        let consul_names: Vec<_> = methods.split(',').collect();
+        let status = implemented.get(path).map(|our_methods| {
+            let missing: Vec<_> =
+                consul_names.iter().filter(|method| !our_methods.contains(method)).collect();
+            let extra: Vec<_> =
+                our_methods.iter().filter(|method| !consul_names.contains(method)).collect();
+            assert!(missing.is_empty(), "{path} does not accept {missing:?}");
+            (differs(path), extra.iter().map(|method| (**method).to_owned()).collect())
         });
-        let methods = official.join(", ");
-        writeln!(page, "| `{path}` | {methods} | {} |", verdict_on(path, verdict)).unwrap();
+        let methods = consul_names.join(", ");
+        writeln!(page, "| `{path}` | {methods} | {} |", status_cell(path, status)).unwrap();
     }
-    let official: BTreeSet<_> = lines(ENDPOINTS).filter_map(|l| l.split(' ').next()).collect();
-    let only_here = here.keys().filter(|path| !official.contains(*path) && **path != "/");
-    writeln!(page, "\nOnly in Proconsul: {}.", quoted(only_here)).unwrap();
+    let consul_names: BTreeSet<_> = lines(ENDPOINTS).filter_map(|l| l.split(' ').next()).collect();
+    let proconsul_only =
+        implemented.keys().filter(|path| !consul_names.contains(*path) && **path != "/");
+    writeln!(page, "\nOnly in Proconsul: {}.", quoted(proconsul_only)).unwrap();
 
-    let here: BTreeSet<_> = cli::commands().into_iter().collect();
+    let implemented: BTreeSet<_> = cli::commands().into_iter().collect();
     page.push_str("\n## Commands\n\n| Command | Status |\n| --- | --- |\n");
     for command in lines(COMMANDS) {
-        let verdict =
-            here.contains(command).then(|| (differs(&format!("consul {command}")), Vec::new()));
-        writeln!(page, "| `{command}` | {} |", verdict_on(command, verdict)).unwrap();
+        let status = implemented
+            .contains(command)
+            .then(|| (differs(&format!("consul {command}")), Vec::new()));
+        writeln!(page, "| `{command}` | {} |", status_cell(command, status)).unwrap();
     }
-    let official: BTreeSet<_> = lines(COMMANDS).collect();
-    let is_group = |path: &str| here.iter().any(|other| other.starts_with(&format!("{path} ")));
-    let only_here = here.iter().filter(|path| !official.contains(*path) && !is_group(path));
-    writeln!(page, "\nOnly in Proconsul: {}.", quoted(only_here)).unwrap();
+    let consul_names: BTreeSet<_> = lines(COMMANDS).collect();
+    let is_group =
+        |path: &str| implemented.iter().any(|other| other.starts_with(&format!("{path} ")));
+    let proconsul_only =
+        implemented.iter().filter(|path| !consul_names.contains(*path) && !is_group(path));
+    writeln!(page, "\nOnly in Proconsul: {}.", quoted(proconsul_only)).unwrap();
 
-    settings(&mut page);
+    write_settings(&mut page);
     page.push_str(NEWER_FIELDS);
     page
 }
 
 /// Appends the table of settings that have no effect, or not the same effect as in Consul.
-fn settings(page: &mut String) {
+fn write_settings(page: &mut String) {
     let keys: Vec<_> = config::all().collect();
-    let alike = keys.iter().filter(|key| matches!(key.support, Support::Now)).count();
+    let supported = keys.iter().filter(|key| matches!(key.support, Support::Supported)).count();
     write!(
         page,
-        "\n## Settings\n\nEvery Consul setting is recognized; see [Configuration](configuration.md). {alike} \
+        "\n## Settings\n\nEvery Consul setting is recognized; see [Configuration](configuration.md). {supported} \
          are implemented. Apart from deprecated aliases, these are not:\n\n| Setting | Status |\n| --- | --- |\n"
     )
     .unwrap();
     for key in keys {
-        let verdict = match key.support {
-            Support::Now | Support::Deprecated => continue,
-            Support::Idle(why) => format!("accepted, not needed: {why}"),
-            Support::Later(what) => format!("ignored with a warning; requires {what}"),
-            Support::Refused(why) => format!("rejected: {why}"),
+        let status = match key.support {
+            Support::Supported | Support::Deprecated => continue,
+            Support::NoOp(reason) => format!("accepted, not needed: {reason}"),
+            Support::Unimplemented(feature) => {
+                format!("ignored with a warning; requires {feature}")
+            }
+            Support::Rejected(reason) => format!("rejected: {reason}"),
             Support::Enterprise(_) => "ignored with Consul's Enterprise warning".to_owned(),
             Support::Ignored => "ignored with a warning, as in Consul".to_owned(),
         };
-        writeln!(page, "| `{}` | {verdict} |", key.path).unwrap();
+        writeln!(page, "| `{}` | {status} |", key.path).unwrap();
     }
 }
 
 /// Returns a table cell: absent with the reason, or the same or different, with any extra methods.
-fn verdict_on(name: &str, here: Option<(bool, Vec<String>)>) -> String {
-    let Some((differs, more)) = here else {
+fn status_cell(name: &str, implemented: Option<(bool, Vec<String>)>) -> String {
+    let Some((differs, extra)) = implemented else {
         let reason = absent().get(name).copied();
         return format!(
             "**absent**: {}",
@@ -132,11 +140,11 @@ fn verdict_on(name: &str, here: Option<(bool, Vec<String>)>) -> String {
             ))
         );
     };
-    let mut verdict = String::from(if differs { "differs" } else { "same" });
-    if !more.is_empty() {
-        write!(verdict, ", also {}", more.join(", ")).unwrap();
+    let mut status = String::from(if differs { "differs" } else { "same" });
+    if !extra.is_empty() {
+        write!(status, ", also {}", extra.join(", ")).unwrap();
     }
-    verdict
+    status
 }
 
 fn absent() -> BTreeMap<&'static str, &'static str> {

@@ -6,7 +6,7 @@ use model::{Caller, Str, coordinate::Distances, prepared_query::NEAR_AGENT};
 use server::Encodings;
 use state::query;
 
-use crate::{call::Call, error::Failure, response::reply::Reply};
+use crate::{call::Call, error::HttpError, response::reply::Reply};
 
 /// The reference node for sorting by distance.
 pub(crate) struct Near<'c> {
@@ -21,13 +21,13 @@ impl Near<'_> {
     pub(crate) fn sort<T>(&self, rows: &mut [T], node: impl Fn(&T) -> &str) {
         let nodes: BTreeSet<&str> = rows.iter().map(&node).chain([&*self.node]).collect();
         // Read with agent privileges: the order reveals only relative distances.
-        let known = |node: &str| {
+        let coordinates = |node: &str| {
             let (partition, node) = (self.partition.clone(), node.into());
             let query = query::NodeCoordinates { partition, node };
             self.call.cluster().query_stale(&Caller::Agent, &query).unwrap_or_default()
         };
-        let known: Vec<_> = nodes.into_iter().flat_map(known).collect();
-        if let Some(distances) = Distances::new(&self.node, &known) {
+        let coordinates: Vec<_> = nodes.into_iter().flat_map(coordinates).collect();
+        if let Some(distances) = Distances::new(&self.node, &coordinates) {
             distances.sort(rows, node);
         }
     }
@@ -36,7 +36,7 @@ impl Near<'_> {
 impl Call {
     /// Returns the reference node. Returns `None` without `?near`, and for imported rows, which
     /// have no coordinates.
-    pub(crate) fn near(&self) -> Result<Option<Near<'_>>, Failure> {
+    pub(crate) fn near(&self) -> Result<Option<Near<'_>>, HttpError> {
         let node = match self.params.get("near") {
             "" => return Ok(None),
             _ if !self.peer().is_empty() => return Ok(None),
@@ -46,17 +46,17 @@ impl Call {
         Ok(Some(Near { call: self, node, partition: self.partition()? }))
     }
 
-    /// Like [`Self::shared_filtered`], but bypasses the cache if `?near` makes the order specific
+    /// Like [`Self::cached_json_filtered`], but bypasses the cache if `?near` makes the order specific
     /// to this request.
-    pub(crate) async fn shared_unless_near(
+    pub(crate) async fn cached_json_unless_near(
         &self,
         encodings: &Encodings,
         shape: &'static str,
-        print: impl Future<Output = Result<Vec<u8>, Failure>>,
-    ) -> Result<Reply, Failure> {
+        serialize: impl Future<Output = Result<Vec<u8>, HttpError>>,
+    ) -> Result<Reply, HttpError> {
         match self.near()? {
-            None => self.shared_filtered(encodings, shape, print).await,
-            Some(_) => Ok(Reply::encoded(print.await?.into())),
+            None => self.cached_json_filtered(encodings, shape, serialize).await,
+            Some(_) => Ok(Reply::encoded(serialize.await?.into())),
         }
     }
 }

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use model::{
     Caller, Scope, Tenancy, Timestamp,
-    acl::{Access, Names, Resource, Right},
+    acl::{Access, Names, Permission, Resource},
     peering::{
         Freshness, Live, StoredPeering,
-        headers::{AGE, ANSWERED, FRESHNESS, INDEX, STATE, SYNCED, TROUBLE},
+        headers::{AGE, FRESHNESS, INDEX, STATE, SYNCED, TROUBLE, VERIFY_COMPLETED},
     },
     tenancy::default_name,
 };
@@ -16,39 +16,43 @@ use state::query::PeerState;
 
 use crate::{
     call::Call,
-    error::Failure,
+    error::HttpError,
     response::{meta::Meta, reply::Reply},
 };
 
 /// Maximum length of a peering error message in a header, in characters.
-const MAX_TROUBLE: usize = 400;
+const MAX_TROUBLE_CHARS: usize = 400;
 
 impl Call {
     /// Adds the peering headers if the request has `?peer=`. `rows` is the query metadata of the
     /// imported rows.
-    pub(crate) async fn with_peer_meta(&self, reply: Reply, rows: &Meta) -> Result<Reply, Failure> {
+    pub(crate) async fn with_peer_meta(
+        &self,
+        reply: Reply,
+        rows: &Meta,
+    ) -> Result<Reply, HttpError> {
         if self.peer().is_empty() {
             return Ok(reply);
         }
-        self.with_meta_of(&self.scope().catalog()?, reply, rows).await
+        self.with_peer_meta_for(&self.scope().catalog()?, reply, rows).await
     }
 
     /// Adds the headers for the peer of `scope`, regardless of `?peer=`.
-    pub(crate) async fn with_meta_of(
+    pub(crate) async fn with_peer_meta_for(
         &self,
         scope: &Scope,
         reply: Reply,
         rows: &Meta,
-    ) -> Result<Reply, Failure> {
-        if !self.may_know(scope)? {
+    ) -> Result<Reply, HttpError> {
+        if !self.can_see_peering(scope)? {
             return Ok(reply);
         }
-        Ok(match self.stored(scope).await? {
-            Some((mut stored, known)) => {
+        Ok(match self.read_peering(scope).await? {
+            Some((mut stored, meta)) => {
                 if let Some(live) = &mut Arc::make_mut(&mut stored).live {
-                    live.freshness = of_rows(live, rows.at);
+                    live.freshness = freshness_at(live, rows.at);
                 }
-                described(reply, &stored, known.now)
+                with_peering_headers(reply, &stored, meta.now)
             }
             None => reply.with_warning(&format!("there is no peering \"{}\"", scope.peer)),
         })
@@ -56,50 +60,56 @@ impl Call {
 
     /// Returns `true` if the caller may see the peering of `?peer=`, through either `peering:read`
     /// or read access to imported services.
-    pub(crate) fn may_know_peer(&self) -> Result<bool, Failure> {
-        self.may_know(&self.scope().catalog()?)
+    pub(crate) fn can_see_peer(&self) -> Result<bool, HttpError> {
+        self.can_see_peering(&self.scope().catalog()?)
     }
 
-    fn may_know(&self, scope: &Scope) -> Result<bool, Failure> {
+    fn can_see_peering(&self, scope: &Scope) -> Result<bool, HttpError> {
         let identity = self.identity()?;
-        let right = Right {
+        let permission = Permission {
             resource: Resource::Peering,
             access: Access::Read,
             names: Names::Unnamed,
             tenancy: Tenancy::of_partition(&scope.partition),
         };
-        Ok(identity.allows(&right) || identity.sees_service(scope, &default_name(), &"".into()))
+        Ok(identity.allows(&permission)
+            || identity.sees_service(scope, &default_name(), &"".into()))
     }
 
     /// Reads the current state of the peering of `?peer=`.
-    pub(crate) async fn stored_peer(&self) -> Result<Option<(Arc<StoredPeering>, Meta)>, Failure> {
-        self.stored(&self.scope().catalog()?).await
+    pub(crate) async fn stored_peer(
+        &self,
+    ) -> Result<Option<(Arc<StoredPeering>, Meta)>, HttpError> {
+        self.read_peering(&self.scope().catalog()?).await
     }
 
-    async fn stored(&self, scope: &Scope) -> Result<Option<(Arc<StoredPeering>, Meta)>, Failure> {
-        let request = self.read_request()?.at_once();
+    async fn read_peering(
+        &self,
+        scope: &Scope,
+    ) -> Result<Option<(Arc<StoredPeering>, Meta)>, HttpError> {
+        let request = self.read_request()?.non_blocking();
         let query = PeerState { scope: scope.clone() };
         let (stored, meta) =
-            Box::pin(self.ask_as(&Caller::Agent, &query, request)).await?.into_parts();
+            Box::pin(self.query_as(&Caller::Agent, &query, request)).await?.into_parts();
         Ok(stored.map(|stored| (stored, meta)))
     }
 }
 
 /// Returns the freshness of rows read at `read_at`. A proof that arrived later may cover newer
 /// rows, so the previous proof is used instead.
-fn of_rows(live: &Live, read_at: Timestamp) -> Option<Freshness> {
+fn freshness_at(live: &Live, read_at: Timestamp) -> Option<Freshness> {
     let is_older = |proof: &Freshness| match proof {
         Freshness::Verified { at, .. } => at.0 < read_at.0,
         Freshness::Heard { .. } => true,
     };
-    let known = [live.freshness, live.proved_before];
-    known.into_iter().flatten().find(is_older).or_else(|| match live.freshness? {
+    let candidates = [live.freshness, live.proved_before];
+    candidates.into_iter().flatten().find(is_older).or_else(|| match live.freshness? {
         Freshness::Verified { at, .. } | Freshness::Heard { at } => Some(Freshness::Heard { at }),
     })
 }
 
 /// Adds the peering state and freshness headers.
-pub(crate) fn described(reply: Reply, stored: &StoredPeering, now: Timestamp) -> Reply {
+pub(crate) fn with_peering_headers(reply: Reply, stored: &StoredPeering, now: Timestamp) -> Reply {
     let reply = reply.with_header(STATE, stored.peering.state.as_str());
     let Some(freshness) = stored.live.as_ref().and_then(|live| live.freshness) else {
         return reply;
@@ -115,12 +125,16 @@ pub(crate) fn described(reply: Reply, stored: &StoredPeering, now: Timestamp) ->
 
 /// Adds the headers for a response about the peering itself, which also include the sync status and
 /// the last error.
-pub(crate) fn described_in_full(reply: Reply, stored: &StoredPeering, now: Timestamp) -> Reply {
-    let reply = described(reply, stored, now);
+pub(crate) fn with_full_peering_headers(
+    reply: Reply,
+    stored: &StoredPeering,
+    now: Timestamp,
+) -> Reply {
+    let reply = with_peering_headers(reply, stored, now);
     let Some(live) = &stored.live else { return reply };
     let reply = reply.with_header(SYNCED, if live.synced { "true" } else { "false" });
     let reply = match live.answered {
-        Some(number) => reply.with_header(ANSWERED, &number.to_string()),
+        Some(number) => reply.with_header(VERIFY_COMPLETED, &number.to_string()),
         None => reply,
     };
     match &live.trouble {
@@ -132,7 +146,7 @@ pub(crate) fn described_in_full(reply: Reply, stored: &StoredPeering, now: Times
 /// Reduces an error message to one truncated line of printable ASCII, for use in a header.
 fn one_line(text: &str) -> String {
     let visible = |c: char| if c.is_ascii_graphic() { c } else { ' ' };
-    text.chars().take(MAX_TROUBLE).map(visible).collect()
+    text.chars().take(MAX_TROUBLE_CHARS).map(visible).collect()
 }
 
 #[cfg(test)]
@@ -147,7 +161,8 @@ mod tests {
             serde_json::from_value(json!({"peering": {"ID": "1", "Name": "east"}})).unwrap();
         stored.peering.state = state;
         stored.live = Some(Live { freshness, ..Live::default() });
-        let reply = described(Reply::done(), &stored, Timestamp::from_millis(10_000));
+        let reply =
+            with_peering_headers(Reply::empty_ok(), &stored, Timestamp::from_millis(10_000));
         [STATE, FRESHNESS, AGE, INDEX]
             .iter()
             .filter_map(|name| Some(reply.headers.get(*name)?.to_str().unwrap().to_owned()))
@@ -169,13 +184,13 @@ mod tests {
         let proof = Freshness::Verified { at: at(4_000), index: 12 };
         let mut live = Live { freshness: Some(proof), ..Live::default() };
         let heard = Some(Freshness::Heard { at: at(4_000) });
-        assert_eq!(of_rows(&live, at(4_001)), Some(proof));
-        assert_eq!(of_rows(&live, at(4_000)), heard);
-        assert_eq!(of_rows(&live, at(3_000)), heard);
+        assert_eq!(freshness_at(&live, at(4_001)), Some(proof));
+        assert_eq!(freshness_at(&live, at(4_000)), heard);
+        assert_eq!(freshness_at(&live, at(3_000)), heard);
         let before = Freshness::Verified { at: at(2_000), index: 3 };
         live.proved_before = Some(before);
-        assert_eq!(of_rows(&live, at(4_000)), Some(before));
-        assert_eq!(of_rows(&live, at(1_000)), heard);
+        assert_eq!(freshness_at(&live, at(4_000)), Some(before));
+        assert_eq!(freshness_at(&live, at(1_000)), heard);
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use http::StatusCode;
 use model::{PeeringState, peering::StoredPeering};
 
-use crate::{call::Call, error::Failure};
+use crate::{call::Call, error::HttpError};
 
 impl Call {
     /// Rejects the request unless the peering of `?peer=` is active.
@@ -11,24 +11,26 @@ impl Call {
     /// # Errors
     /// 404 if the peering does not exist or is hidden from the caller; otherwise 503 with its state
     /// and the reason.
-    pub(crate) async fn require_active_peer(&self) -> Result<(), Failure> {
-        let known = if self.may_know_peer()? { self.stored_peer().await? } else { None };
-        match known {
-            None => Err(Failure::not_found(format!("Peering not found for {:?}", self.peer()))),
+    pub(crate) async fn require_active_peer(&self) -> Result<(), HttpError> {
+        let peering = if self.can_see_peer()? { self.stored_peer().await? } else { None };
+        match peering {
+            None => Err(HttpError::not_found(format!("Peering not found for {:?}", self.peer()))),
             Some((stored, _)) if stored.peering.state == PeeringState::Active => Ok(()),
             Some((stored, _)) => {
-                Err(Failure::new(StatusCode::SERVICE_UNAVAILABLE, standing(&stored)))
+                Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, status_line(&stored)))
             }
         }
     }
 }
 
 /// Formats the peering's state and its cause as one line.
-fn standing(stored: &StoredPeering) -> String {
+fn status_line(stored: &StoredPeering) -> String {
     let state = stored.peering.state;
     let trouble = stored.live.as_ref().and_then(|live| live.trouble.as_deref());
     let reason = trouble.unwrap_or(match state {
-        PeeringState::Pending => "the peer has not used its peering token, or has not reconnected yet",
+        PeeringState::Pending => {
+            "the peer has not used its peering token, or has not reconnected yet"
+        }
         PeeringState::Establishing => "the first stream is being opened",
         PeeringState::Deleting => "it was deleted in this cluster",
         PeeringState::Terminated => "the other cluster has deleted it",
@@ -52,11 +54,11 @@ mod tests {
         )
         .unwrap();
         assert_eq!(
-            standing(&stored),
+            status_line(&stored),
             "peering east is TERMINATED: the other cluster has deleted it"
         );
         stored.peering.state = PeeringState::Failing;
         stored.live = Some(Live { trouble: Some("no\nanswer".into()), ..Live::default() });
-        assert_eq!(standing(&stored), "peering east is FAILING: no answer");
+        assert_eq!(status_line(&stored), "peering east is FAILING: no answer");
     }
 }

@@ -13,52 +13,55 @@ use state::query::MergeCentralConfig;
 
 use crate::{
     call::Call,
-    error::Failure,
+    error::HttpError,
     request::read_options::ReadRequest,
-    response::{cached::Cached, meta::Meta, reply::Reply},
+    response::{cached::CacheStatus, meta::Meta, reply::Reply},
 };
 
 /// A query result with its metadata.
-pub(crate) struct Read<T> {
-    pub(crate) answer: Arc<CachedResult<T>>,
+pub(crate) struct ReadResult<T> {
+    pub(crate) result: Arc<CachedResult<T>>,
     pub(crate) meta: Meta,
 }
 
-impl<T: Clone> Read<T> {
+impl<T: Clone> ReadResult<T> {
     /// Returns the value and metadata. The value is cloned only if other readers share it.
     pub(crate) fn into_parts(self) -> (T, Meta) {
-        (self.answer.into_value(), self.meta)
+        (self.result.into_value(), self.meta)
     }
 }
 
 impl Call {
     /// Parses the request's blocking, consistency and caching options.
-    pub(crate) fn read_request(&self) -> Result<ReadRequest, Failure> {
-        ReadRequest::parse(&self.params, &self.headers, self.api.waits(), self.datacenter())
+    pub(crate) fn read_request(&self) -> Result<ReadRequest, HttpError> {
+        ReadRequest::parse(&self.params, &self.headers, self.api.wait_limits(), self.datacenter())
     }
 
     /// Runs a query with the request's read options.
-    pub(crate) async fn read<Q: RpcQuery>(&self, query: &Q) -> Result<Read<Q::Output>, Failure> {
-        self.ask(query, self.read_request()?).await
+    pub(crate) async fn read<Q: RpcQuery>(
+        &self,
+        query: &Q,
+    ) -> Result<ReadResult<Q::Output>, HttpError> {
+        self.query(query, self.read_request()?).await
     }
 
     /// Like [`Self::read`], for endpoints that report the effective consistency mode.
-    pub(crate) async fn read_telling<Q: RpcQuery>(
+    pub(crate) async fn read_with_consistency<Q: RpcQuery>(
         &self,
         query: &Q,
-    ) -> Result<Read<Q::Output>, Failure> {
+    ) -> Result<ReadResult<Q::Output>, HttpError> {
         let request = self.read_request()?;
-        let Read { answer, meta } = self.ask(query, request).await?;
-        Ok(Read { answer, meta: telling(meta, request) })
+        let ReadResult { result, meta } = self.query(query, request).await?;
+        Ok(ReadResult { result, meta: with_effective_consistency(meta, request) })
     }
 
     /// Like [`Self::read`], for endpoints that support `?cached`.
     pub(crate) async fn read_cacheable<Q: RpcQuery>(
         &self,
         query: &Q,
-    ) -> Result<Read<Q::Output>, Failure> {
+    ) -> Result<ReadResult<Q::Output>, HttpError> {
         if !self.read_request()?.cached {
-            return self.read_telling(query).await;
+            return self.read_with_consistency(query).await;
         }
         self.read_cached(query, (TypeId::of::<Q>(), query)).await
     }
@@ -68,26 +71,29 @@ impl Call {
     pub(crate) async fn read_cached<Q: RpcQuery>(
         &self,
         query: &Q,
-        question: impl Hash,
-    ) -> Result<Read<Q::Output>, Failure> {
+        cache_key: impl Hash,
+    ) -> Result<ReadResult<Q::Output>, HttpError> {
         let request = self.read_request()?;
-        if self.api.questions().ask(question, Instant::now()) {
-            let Read { answer, meta } = self.ask(query, request.by_store()).await?;
+        if self.api.cached_queries().record(cache_key, Instant::now()) {
+            let ReadResult { result, meta } = self.query(query, request.stale()).await?;
             let age = Duration::from_millis(u64::try_from(meta.last_contact).unwrap_or(u64::MAX));
-            if request.max_age.is_none_or(|most| age <= most) {
-                let cached = Some(Cached::Hit(age.as_secs()));
-                return Ok(Read { answer, meta: Meta { cached, ..telling(meta, request) } });
+            if request.max_age.is_none_or(|max_age| age <= max_age) {
+                let cached = Some(CacheStatus::Hit(age.as_secs()));
+                return Ok(ReadResult {
+                    result,
+                    meta: Meta { cached, ..with_effective_consistency(meta, request) },
+                });
             }
         }
-        let Read { answer, meta } = self.read_telling(query).await?;
-        Ok(Read { answer, meta: Meta { cached: Some(Cached::Miss), ..meta } })
+        let ReadResult { result, meta } = self.read_with_consistency(query).await?;
+        Ok(ReadResult { result, meta: Meta { cached: Some(CacheStatus::Miss), ..meta } })
     }
 
     /// Like [`Self::read_cacheable`], and honours `?merge-central-config`.
     pub(crate) async fn read_merged<Q: RpcQuery>(
         &self,
         query: Q,
-    ) -> Result<Read<Q::Output>, Failure>
+    ) -> Result<ReadResult<Q::Output>, HttpError>
     where
         MergeCentralConfig<Q>: RpcQuery<Output = Q::Output>,
     {
@@ -106,46 +112,46 @@ impl Call {
     pub(crate) async fn read_now<Q: RpcQuery>(
         &self,
         query: &Q,
-    ) -> Result<Read<Q::Output>, Failure> {
-        self.ask(query, self.read_request()?.at_once()).await
+    ) -> Result<ReadResult<Q::Output>, HttpError> {
+        self.query(query, self.read_request()?.non_blocking()).await
     }
 
     /// Runs a query with explicit read options.
-    pub(crate) async fn ask<Q: RpcQuery>(
+    pub(crate) async fn query<Q: RpcQuery>(
         &self,
-        question: &Q,
+        query: &Q,
         request: ReadRequest,
-    ) -> Result<Read<Q::Output>, Failure> {
-        self.ask_as(&self.caller, question, request).await
+    ) -> Result<ReadResult<Q::Output>, HttpError> {
+        self.query_as(&self.caller, query, request).await
     }
 
     /// Like [`Self::ask`], as another caller. Lets the agent look up supplementary data that the
     /// client could not query itself.
-    pub(crate) async fn ask_as<Q: RpcQuery>(
+    pub(crate) async fn query_as<Q: RpcQuery>(
         &self,
         caller: &Caller,
-        question: &Q,
+        query: &Q,
         request: ReadRequest,
-    ) -> Result<Read<Q::Output>, Failure> {
-        let mut answer = self.answered(caller, question, request).await?;
-        if request.max_stale.is_some_and(|bound| answer.last_contact > bound) {
-            answer = self.answered(caller, question, request.by_leader()).await?;
+    ) -> Result<ReadResult<Q::Output>, HttpError> {
+        let mut result = self.query_once(caller, query, request).await?;
+        if request.max_stale.is_some_and(|bound| result.last_contact > bound) {
+            result = self.query_once(caller, query, request.on_leader()).await?;
         }
-        let meta = Meta::of(&answer);
-        Ok(Read { answer: answer.result, meta })
+        let meta = Meta::from_result(&result);
+        Ok(ReadResult { result: result.result, meta })
     }
 
-    async fn answered<Q: RpcQuery>(
+    async fn query_once<Q: RpcQuery>(
         &self,
         caller: &Caller,
-        question: &Q,
+        query: &Q,
         request: ReadRequest,
-    ) -> Result<QueryResult<Q::Output>, Failure> {
+    ) -> Result<QueryResult<Q::Output>, HttpError> {
         let options = request.options(rand::random());
         tokio::select! {
             biased;
-            answer = self.cluster().query(caller, question, options) => Ok(answer?),
-            () = self.api.stopping() => Err(Failure::shutting_down()),
+            result = self.cluster().query(caller, query, options) => Ok(result?),
+            () = self.api.stopping() => Err(HttpError::shutting_down()),
         }
     }
 }
@@ -154,40 +160,40 @@ impl Call {
     /// Returns a 200 response with the JSON that `serialize` produces. The body is cached with the
     /// result, keyed by `shape` (which identifies the serializer) and the request's filter and
     /// format parameters.
-    pub(crate) fn shared<T>(
+    pub(crate) fn cached_json<T>(
         &self,
-        answer: &CachedResult<T>,
+        result: &CachedResult<T>,
         shape: &'static str,
-        print: impl FnOnce(&T) -> Result<Vec<u8>, Failure>,
-    ) -> Result<Reply, Failure> {
-        let form = format!("{shape}{}", self.form());
-        let body = answer.encoded(&form, print)?;
-        Ok(Reply::kept(body, answer.encodings().clone(), form))
+        serialize: impl FnOnce(&T) -> Result<Vec<u8>, HttpError>,
+    ) -> Result<Reply, HttpError> {
+        let cache_key = format!("{shape}{}", self.format_key());
+        let body = result.encoded(&cache_key, serialize)?;
+        Ok(Reply::cached(body, result.encodings().clone(), cache_key))
     }
 
-    /// Like [`Self::shared`], for serialization that may wait for a filter. The future is awaited
+    /// Like [`Self::cached_json`], for serialization that may wait for a filter. The future is awaited
     /// only on a cache miss.
-    pub(crate) async fn shared_filtered(
+    pub(crate) async fn cached_json_filtered(
         &self,
         encodings: &Encodings,
         shape: &'static str,
-        print: impl Future<Output = Result<Vec<u8>, Failure>>,
-    ) -> Result<Reply, Failure> {
-        let form = format!("{shape}{}", self.form());
-        let body = match encodings.get(&form) {
+        serialize: impl Future<Output = Result<Vec<u8>, HttpError>>,
+    ) -> Result<Reply, HttpError> {
+        let cache_key = format!("{shape}{}", self.format_key());
+        let body = match encodings.get(&cache_key) {
             Some(cached) => cached,
             None => {
-                let printed = print.await;
-                encodings.get_or_insert(&form, || printed)?
+                let serialized = serialize.await;
+                encodings.get_or_insert(&cache_key, || serialized)?
             }
         };
-        Ok(Reply::kept(body, encodings.clone(), form))
+        Ok(Reply::cached(body, encodings.clone(), cache_key))
     }
 }
 
 /// Records the effective consistency mode in the metadata.
-pub(crate) fn telling(meta: Meta, request: ReadRequest) -> Meta {
-    let fallen_back = request.max_stale.is_some_and(|bound| meta.last_contact > bound.as_millis());
-    let made = if fallen_back { Consistency::Default } else { request.consistency };
-    meta.made(made)
+pub(crate) fn with_effective_consistency(meta: Meta, request: ReadRequest) -> Meta {
+    let fell_back = request.max_stale.is_some_and(|bound| meta.last_contact > bound.as_millis());
+    let effective = if fell_back { Consistency::Default } else { request.consistency };
+    meta.with_consistency(effective)
 }

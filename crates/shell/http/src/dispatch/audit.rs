@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use agent::{Audited, Auditor};
+use agent::{AuditGuard, AuditIdentity};
 use http::{
     Request,
     header::{HOST, USER_AGENT},
@@ -14,9 +14,9 @@ use crate::{api::HttpApi, request::token, uri::query::Params, web};
 impl HttpApi {
     /// Starts an audit record if auditing is enabled and the request is for the API or a UI page
     /// with cluster data. `path` must already be redacted.
-    pub(crate) fn audit<B>(&self, request: &Request<B>, path: &str) -> Option<Box<Audited>> {
+    pub(crate) fn audit<B>(&self, request: &Request<B>, path: &str) -> Option<Box<AuditGuard>> {
         let agent = self.agent();
-        if !agent.audit().is_on() {
+        if !agent.audit().is_enabled() {
             return None;
         }
         let mut params =
@@ -24,16 +24,16 @@ impl HttpApi {
         let endpoint = if ["/v1/", "/api/"].iter().any(|start| path.starts_with(start)) {
             Cow::Borrowed(path)
         } else {
-            let page = web::page_read(self, path, &params)?;
+            let page = web::requested_page(self, path, &params)?;
             // UI pages ignore a token in the URL.
             params = Params::default();
             // A live stream names its page in the query string.
             Cow::Owned(self.logged_page(&page))
         };
-        let sent = token::find(&params, request.headers()).map(|token| token.secret);
+        let secret = token::find(&params, request.headers()).map(|token| token.secret);
         // An unknown token is recorded without an identity; the response reports the error.
-        let identity = agent.cluster().identify(&agent.own_tokens().caller(sent));
-        let who = identity.map(|identity| Auditor::from(&*identity)).unwrap_or_default();
+        let identity = agent.cluster().identify(&agent.agent_tokens().caller(secret));
+        let auditor = identity.map(|identity| AuditIdentity::from(&*identity)).unwrap_or_default();
         let header = |name| {
             let value = request.headers().get(name);
             String::from_utf8_lossy(value.map(http::HeaderValue::as_bytes).unwrap_or_default())
@@ -43,6 +43,6 @@ impl HttpApi {
         let host = host.or_else(authority).unwrap_or_default();
         let from = request.extensions().get::<ClientAddress>().map(|from| from.0);
         let request = [request.method().as_str(), &endpoint];
-        Some(Box::new(agent.audit().begin(&who, request, [&header(USER_AGENT), &host], from)))
+        Some(Box::new(agent.audit().begin(&auditor, request, [&header(USER_AGENT), &host], from)))
     }
 }

@@ -8,30 +8,30 @@ use http::{
     uri::Authority,
 };
 
-use crate::error::Failure;
+use crate::error::HttpError;
 
 /// The Fetch Metadata header that classifies a request's initiator. Browsers send it only to HTTPS
 /// and loopback addresses.
-const SITE: &str = "sec-fetch-site";
+const SEC_FETCH_SITE: &str = "sec-fetch-site";
 /// The original host, if a reverse proxy replaces `Host`. A cross-origin page cannot set it,
 /// because that requires a preflight request, which fails.
 const FORWARDED_HOST: &str = "x-forwarded-host";
 
 /// Rejects state-changing requests that originate from another site.
-pub(crate) fn refuse_writes(request: &Parts) -> Result<(), Failure> {
+pub(crate) fn reject_cross_site_writes(request: &Parts) -> Result<(), HttpError> {
     if matches!(request.method, Method::GET | Method::HEAD | Method::OPTIONS)
-        || !is_foreign(request)
+        || !is_cross_site(request)
     {
         return Ok(());
     }
-    Err(Failure::new(
+    Err(HttpError::new(
         http::StatusCode::FORBIDDEN,
         "a page of another web site sent this request; to allow that, set the header Access-Control-Allow-Origin in http_config.response_headers; a reverse proxy must pass on Host or set X-Forwarded-Host",
     ))
 }
 
-fn is_foreign(request: &Parts) -> bool {
-    if let Some(site) = request.headers.get(SITE) {
+fn is_cross_site(request: &Parts) -> bool {
+    if let Some(site) = request.headers.get(SEC_FETCH_SITE) {
         return site == "cross-site";
     }
     let Some(origin) = request.headers.get(ORIGIN) else { return false };
@@ -57,21 +57,28 @@ fn is_foreign(request: &Parts) -> bool {
 mod tests {
     use super::*;
 
-    fn is_refused(method: &str, uri: &str, headers: &[(&str, &str)]) -> bool {
+    fn is_rejected(method: &str, uri: &str, headers: &[(&str, &str)]) -> bool {
         let mut request = http::Request::builder().method(method).uri(uri);
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
-        refuse_writes(&request.body(()).unwrap().into_parts().0).is_err()
+        reject_cross_site_writes(&request.body(()).unwrap().into_parts().0).is_err()
     }
 
     #[test]
     fn rejects_only_cross_site_writes() {
-        assert!(is_refused("POST", "/", &[(SITE, "cross-site")]));
-        assert!(is_refused("PUT", "/", &[(SITE, "cross-site")]));
-        assert!(!is_refused("GET", "/", &[(SITE, "cross-site")]), "links from other sites must work");
-        assert!(!is_refused("POST", "/", &[(SITE, "same-origin"), ("origin", "https://proxy")]));
-        assert!(!is_refused("POST", "/", &[]), "non-browser clients send no origin");
+        assert!(is_rejected("POST", "/", &[(SEC_FETCH_SITE, "cross-site")]));
+        assert!(is_rejected("PUT", "/", &[(SEC_FETCH_SITE, "cross-site")]));
+        assert!(
+            !is_rejected("GET", "/", &[(SEC_FETCH_SITE, "cross-site")]),
+            "links from other sites must work"
+        );
+        assert!(!is_rejected(
+            "POST",
+            "/",
+            &[(SEC_FETCH_SITE, "same-origin"), ("origin", "https://proxy")]
+        ));
+        assert!(!is_rejected("POST", "/", &[]), "non-browser clients send no origin");
     }
 
     #[test]
@@ -87,13 +94,13 @@ mod tests {
             ("null", "10.9.0.1:8500", true),
         ] {
             let headers = [("origin", origin), ("host", host)];
-            assert_eq!(is_refused("POST", "/", &headers), expected, "{origin} at {host}");
-            assert!(!is_refused("GET", "/", &headers));
+            assert_eq!(is_rejected("POST", "/", &headers), expected, "{origin} at {host}");
+            assert!(!is_rejected("GET", "/", &headers));
         }
         let origin = ("origin", "http://ui.example");
-        assert!(is_refused("POST", "/", &[origin]));
-        assert!(!is_refused("POST", "http://ui.example/", &[origin]), "HTTP/2 has no Host");
+        assert!(is_rejected("POST", "/", &[origin]));
+        assert!(!is_rejected("POST", "http://ui.example/", &[origin]), "HTTP/2 has no Host");
         let proxied = [origin, ("host", "10.9.0.1:8500"), (FORWARDED_HOST, "ui.example, inner")];
-        assert!(!is_refused("POST", "/", &proxied));
+        assert!(!is_rejected("POST", "/", &proxied));
     }
 }

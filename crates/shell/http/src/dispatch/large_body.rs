@@ -1,24 +1,25 @@
 //! The checks that a request must pass before a large body is read into memory.
 
 use http::Method;
-use model::acl::{Access, Resource, Right};
+use model::acl::{Access, Permission, Resource};
 use tokio::sync::OwnedSemaphorePermit;
 
-use crate::{call::Call, endpoint::Takes, error::Failure};
+use crate::{call::Call, endpoint::BodyType, error::HttpError};
 
 /// Checks the permission if the path determines it, and charges `size` bytes to the client.
 pub(super) async fn admit(
     call: &Call,
-    takes: Takes,
+    body_type: BodyType,
     size: usize,
-) -> Result<OwnedSemaphorePermit, Failure> {
+) -> Result<OwnedSemaphorePermit, HttpError> {
     // A non-canonical path may be redirected to a different key.
-    let writes_key = takes == Takes::Value && call.method == Method::PUT && call.clean.is_none();
+    let writes_key =
+        body_type == BodyType::Value && call.method == Method::PUT && call.redirect_to.is_none();
     if writes_key && call.cluster().has_access_control() {
         // Until the cluster is ready, the store may lack the token's policies.
         Box::pin(call.cluster().ready()).await?;
-        let key = call.rest.as_str().into();
-        let required = Right::to(Resource::Key, Access::Write, &call.tenancy()?, &key);
+        let key = call.path_suffix.as_str().into();
+        let required = Permission::named(Resource::Key, Access::Write, &call.tenancy()?, &key);
         call.cluster().require(&call.caller, &required)?;
     }
     let identity = call.identity().ok();

@@ -9,10 +9,10 @@ use state::query;
 
 use crate::{
     api::HttpApi,
-    request::tenancy::Asked,
+    request::tenancy::RequestedTenancy,
     uri::{
         path,
-        percent::{decode_path, unescaped_names},
+        percent::{decode_path, decode_unreserved},
         query::Params,
     },
 };
@@ -22,15 +22,15 @@ impl HttpApi {
     pub(crate) fn logged_path<B>(&self, request: &Request<B>) -> String {
         let raw = request.uri().path();
         // Normalize as routing does, which tolerates redundant slashes and escapes.
-        let plain = unescaped_names(raw);
-        let plain = path::cleaned(&plain).map_or(plain, Cow::Owned);
-        let Some((noun, rest)) =
-            plain.strip_prefix("/v1/acl/").and_then(|rest| rest.split_once('/'))
+        let normalized = decode_unreserved(raw);
+        let normalized = path::cleaned(&normalized).map_or(normalized, Cow::Owned);
+        let Some((resource, rest)) =
+            normalized.strip_prefix("/v1/acl/").and_then(|rest| rest.split_once('/'))
         else {
-            let is_api = plain.starts_with("/v1/");
+            let is_api = normalized.starts_with("/v1/");
             return if is_api { raw.to_owned() } else { self.logged_page(raw) };
         };
-        let is_public = match noun {
+        let is_public = match resource {
             "auth-method" | "binding-rule" | "policy" | "role" | "templated-policy" => true,
             "token" => {
                 let id = rest.split('/').next().unwrap_or_default();
@@ -38,49 +38,51 @@ impl HttpApi {
             }
             _ => false,
         };
-        if is_public { plain.into_owned() } else { format!("/v1/acl/{noun}/…") }
+        if is_public { normalized.into_owned() } else { format!("/v1/acl/{resource}/…") }
     }
 
     /// Returns `true` if `id` is the accessor ID of a token in the request's tenancy.
     fn is_accessor<B>(&self, id: &str, request: &Request<B>) -> bool {
         let params = Params::parse(request.uri().query().unwrap_or_default()).unwrap_or_default();
-        let Ok(asked) = Asked::of(&params, request.headers()) else { return false };
-        let place = Tenancy {
-            partition: asked.partition.map_or_else(
+        let Ok(requested) = RequestedTenancy::parse(&params, request.headers()) else {
+            return false;
+        };
+        let tenancy = Tenancy {
+            partition: requested.partition.map_or_else(
                 || self.agent().local().node().partition.clone(),
                 |partition| partition.name,
             ),
-            namespace: asked.namespace.map_or_else(default_name, |namespace| namespace.name),
+            namespace: requested.namespace.map_or_else(default_name, |namespace| namespace.name),
         };
-        self.has_token(place, id)
+        self.has_token(tenancy, id)
     }
 
     /// Returns a UI path with everything after `acls/tokens/` replaced by `…`, unless it is an
     /// accessor ID. The page need not exist: the UI may be disabled or mounted elsewhere.
     pub(crate) fn logged_page(&self, raw: &str) -> String {
         let segments: Vec<&str> = raw.split('/').filter(|segment| !segment.is_empty()).collect();
-        let is = |segment: &str, name: &str| {
+        let segment_is = |segment: &str, name: &str| {
             decode_path(segment).is_ok_and(|segment| segment.eq_ignore_ascii_case(name))
         };
-        let is_list = |pair: &[&str]| matches!(pair, [a, b] if is(a, "acls") && is(b, "tokens"));
+        let is_list = |pair: &[&str]| matches!(pair, [a, b] if segment_is(a, "acls") && segment_is(b, "tokens"));
         let found = segments.windows(2).position(is_list);
         let Some((list, [id, rest @ ..])) = found.and_then(|at| segments.split_at_checked(at + 2))
         else {
             return raw.to_owned();
         };
-        let within = raw.strip_prefix(&*self.agent().config().ui.content_path);
-        let is_public = within.and_then(|path| ui::Page::parse(path, "")).is_some_and(|page| {
+        let ui_path = raw.strip_prefix(&*self.agent().config().ui.content_path);
+        let is_public = ui_path.and_then(|path| ui::Page::parse(path, "")).is_some_and(|page| {
             // A KV key may be named `acls/tokens/x`, and the audit log must show it.
             let canonical = page.path();
-            let topic = canonical.split('/').filter(|it| !it.starts_with(['_', '~', ':'])).nth(1);
-            topic == Some("kv")
-                || rest.is_empty() && (*id == "create" || self.has_token(page.place.tenancy, id))
+            let section = canonical.split('/').filter(|it| !it.starts_with(['_', '~', ':'])).nth(1);
+            section == Some("kv")
+                || rest.is_empty() && (*id == "create" || self.has_token(page.location.tenancy, id))
         });
         if is_public { raw.to_owned() } else { format!("/{}/…", list.join("/")) }
     }
 
-    fn has_token(&self, place: Tenancy, id: &str) -> bool {
-        let query = query::TokenGet { tenancy: place, accessor: id.into() };
+    fn has_token(&self, tenancy: Tenancy, id: &str) -> bool {
+        let query = query::TokenGet { tenancy, accessor: id.into() };
         let found = self.agent().cluster().query_stale(&Caller::Agent, &query);
         matches!(found, Ok(Some(_)))
     }

@@ -3,7 +3,7 @@
 use agent::{RateLimited, Rpc};
 use http::{Method, StatusCode};
 
-use crate::{api::HttpApi, endpoint::Endpoint, error::Failure};
+use crate::{api::HttpApi, endpoint::Endpoint, error::HttpError};
 
 /// Path prefixes that are never rate limited: agent-local endpoints, and those an operator needs
 /// during an overload. A transaction is counted later, once its body shows whether it writes.
@@ -98,11 +98,11 @@ impl HttpApi {
         &self,
         endpoint: &Endpoint,
         method: &Method,
-        rest: &str,
-    ) -> Result<(), Failure> {
+        path_suffix: &str,
+    ) -> Result<(), HttpError> {
         let limiter = self.agent().rate_limiter();
         if limiter.is_enabled()
-            && let Some(rpc) = rpc_of(endpoint.path, method, rest)
+            && let Some(rpc) = rpc_for(endpoint.path, method, path_suffix)
         {
             limiter.admit(rpc)?;
         }
@@ -112,28 +112,28 @@ impl HttpApi {
 
 /// Returns the RPC that a request counts as, or `None` if it is exempt. An endpoint missing from
 /// the table uses its path as the name.
-fn rpc_of(path: &'static str, method: &Method, rest: &str) -> Option<Rpc> {
-    if path == "/" || EXEMPT.iter().any(|start| path.starts_with(start)) {
+fn rpc_for(path: &'static str, method: &Method, path_suffix: &str) -> Option<Rpc> {
+    if path == "/" || EXEMPT.iter().any(|prefix| path.starts_with(prefix)) {
         return None;
     }
-    let (column, unnamed) = match *method {
+    let (column, fallback) = match *method {
         Method::GET | Method::HEAD => (0, Rpc::Read(path)),
         Method::DELETE => (2, Rpc::Write(path)),
         _ => (1, Rpc::Write(path)),
     };
-    if (path, column) == ("/v1/query/", 0) && rest.ends_with("/execute") {
+    if (path, column) == ("/v1/query/", 0) && path_suffix.ends_with("/execute") {
         return Some(Rpc::Read("PreparedQuery.Execute"));
     }
-    let below = path.strip_prefix("/v1/").unwrap_or(path);
-    let row = RPCS.iter().find(|(start, _)| below.starts_with(start));
+    let relative = path.strip_prefix("/v1/").unwrap_or(path);
+    let row = RPCS.iter().find(|(prefix, _)| relative.starts_with(prefix));
     Some(
         row.and_then(|(_, rpcs)| rpcs.get(column).or_else(|| rpcs.last()))
             .copied()
-            .unwrap_or(unnamed),
+            .unwrap_or(fallback),
     )
 }
 
-impl From<RateLimited> for Failure {
+impl From<RateLimited> for HttpError {
     fn from(error: RateLimited) -> Self {
         let status = match error {
             RateLimited::Read => StatusCode::TOO_MANY_REQUESTS,
@@ -153,7 +153,7 @@ mod tests {
         let mut reads = Vec::new();
         for (path, methods) in endpoints() {
             for method in methods {
-                match (*method, rpc_of(path, &method.parse().unwrap(), "")) {
+                match (*method, rpc_for(path, &method.parse().unwrap(), "")) {
                     ("GET", rpc) => assert!(!matches!(rpc, Some(Rpc::Write(_))), "{path}"),
                     (_, Some(Rpc::Read(_))) => reads.push(path),
                     _ => {}
@@ -176,11 +176,11 @@ mod tests {
     #[test]
     fn every_row_matches_an_endpoint() {
         let row_of = |path: &str| {
-            let below = path.strip_prefix("/v1/")?;
-            RPCS.iter().position(|(start, _)| below.starts_with(start))
+            let relative = path.strip_prefix("/v1/")?;
+            RPCS.iter().position(|(prefix, _)| relative.starts_with(prefix))
         };
-        for (row, (start, _)) in RPCS.iter().enumerate() {
-            assert!(endpoints().any(|(path, _)| row_of(path) == Some(row)), "{start}");
+        for (row, (prefix, _)) in RPCS.iter().enumerate() {
+            assert!(endpoints().any(|(path, _)| row_of(path) == Some(row)), "{prefix}");
         }
     }
 }

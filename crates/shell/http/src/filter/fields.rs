@@ -9,8 +9,8 @@ const fn field(name: &'static str, kind: Kind) -> Field {
     Field::new(name, kind)
 }
 
-const TEXTS: Kind = List(&String);
-const TEXT_MAP: Kind = Map(&String);
+const STRING_LIST: Kind = List(&String);
+const STRING_MAP: Kind = Map(&String);
 
 /// `/v1/catalog/nodes`.
 pub(crate) const NODE: &[Field] = &[
@@ -20,8 +20,8 @@ pub(crate) const NODE: &[Field] = &[
     field("Datacenter", String),
     field("Partition", String),
     field("PeerName", String),
-    field("TaggedAddresses", TEXT_MAP),
-    field("Meta", TEXT_MAP),
+    field("TaggedAddresses", STRING_MAP),
+    field("Meta", STRING_MAP),
 ];
 
 /// `/v1/config/service-defaults`, the only kind of config entry that can be filtered.
@@ -38,7 +38,7 @@ pub(crate) const SERVICE_DEFAULTS: &[Field] = &[
     field("LocalRequestTimeoutMs", Int),
     field("MeshGateway", Object(MESH_GATEWAY)),
     field("TransparentProxy", Object(TRANSPARENT_PROXY)),
-    field("Meta", TEXT_MAP),
+    field("Meta", STRING_MAP),
     field("Partition", String),
     field("Namespace", String),
 ];
@@ -98,7 +98,7 @@ const PROXY: &[Field] = &[
     field("AccessLogs", Object(ACCESS_LOGS)),
 ];
 const PEER_META: &[Field] =
-    &[field("SNI", TEXTS), field("SpiffeID", TEXTS), field("Protocol", String)];
+    &[field("SNI", STRING_LIST), field("SpiffeID", STRING_LIST), field("Protocol", String)];
 const CONNECT: &[Field] = &[field("Native", Bool), field("PeerMeta", Object(PEER_META))];
 
 /// `/v1/catalog/node/…`, `/v1/catalog/node-services/…`, and `Service` of health rows.
@@ -106,10 +106,10 @@ pub(crate) const NODE_SERVICE: &[Field] = &[
     field("Kind", String),
     field("ID", String),
     field("Service", String),
-    field("Tags", TEXTS),
+    field("Tags", STRING_LIST),
     field("Address", String),
     field("TaggedAddresses", Map(&Object(ADDRESS))),
-    field("Meta", TEXT_MAP),
+    field("Meta", STRING_MAP),
     field("Port", Int),
     field("SocketPath", String),
     field("Weights", Object(WEIGHTS)),
@@ -130,16 +130,16 @@ pub(crate) const SERVICE_NODE: &[Field] = &[
     field("Node", String),
     field("Address", String),
     field("Datacenter", String),
-    field("TaggedAddresses", TEXT_MAP),
-    field("NodeMeta", TEXT_MAP),
+    field("TaggedAddresses", STRING_MAP),
+    field("NodeMeta", STRING_MAP),
     field("ServiceKind", String),
     field("ServiceID", String),
     field("ServiceName", String),
-    field("ServiceTags", TEXTS),
+    field("ServiceTags", STRING_LIST),
     field("ServiceAddress", String),
     field("ServiceTaggedAddresses", Map(&Object(ADDRESS))),
     field("ServiceWeights", Object(WEIGHTS)),
-    field("ServiceMeta", TEXT_MAP),
+    field("ServiceMeta", STRING_MAP),
     field("ServicePort", Int),
     field("ServiceSocketPath", String),
     field("ServiceEnableTagOverride", Bool),
@@ -154,7 +154,7 @@ const DEFINITION: &[Field] = &[
     field("HTTP", String),
     field("TLSServerName", String),
     field("TLSSkipVerify", Bool),
-    field("Header", Map(&TEXTS)),
+    field("Header", Map(&STRING_LIST)),
     field("Method", String),
     field("Body", String),
     field("DisableRedirects", Bool),
@@ -165,7 +165,7 @@ const DEFINITION: &[Field] = &[
     field("GRPC", String),
     field("OSService", String),
     field("GRPCUseTLS", Bool),
-    field("ScriptArgs", TEXTS),
+    field("ScriptArgs", STRING_LIST),
     field("DockerContainerID", String),
     field("Shell", String),
     field("H2PingUseTLS", Bool),
@@ -183,7 +183,7 @@ pub(crate) const HEALTH_CHECK: &[Field] = &[
     field("Output", String),
     field("ServiceID", String),
     field("ServiceName", String),
-    field("ServiceTags", TEXTS),
+    field("ServiceTags", STRING_LIST),
     field("Type", String),
     field("Interval", String),
     field("Timeout", String),
@@ -211,9 +211,9 @@ pub(crate) const SESSION: &[Field] = &[
     field("LockDelay", Int),
     field("Behavior", String),
     field("TTL", String),
-    field("NodeChecks", TEXTS),
+    field("NodeChecks", STRING_LIST),
     field("ServiceChecks", List(&Object(SERVICE_CHECK))),
-    field("Checks", TEXTS),
+    field("Checks", STRING_LIST),
     field("Partition", String),
     field("Namespace", String),
 ];
@@ -223,7 +223,7 @@ pub(crate) const MEMBER: &[Field] = &[
     field("Name", String),
     field("Addr", String),
     field("Port", Int),
-    field("Tags", TEXT_MAP),
+    field("Tags", STRING_MAP),
     field("Status", Int),
     field("ProtocolMin", Int),
     field("ProtocolMax", Int),
@@ -246,7 +246,7 @@ pub(crate) const INTENTION: &[Field] = &[
     field("DestinationName", String),
     field("DestinationPartition", String),
     field("Action", String),
-    field("Meta", TEXT_MAP),
+    field("Meta", STRING_MAP),
     field("Precedence", Int),
 ];
 

@@ -18,7 +18,7 @@ use syntax::{
 };
 use tokio::sync::Semaphore;
 
-use crate::error::Failure;
+use crate::error::HttpError;
 
 /// Budget for evaluation on the request's own task.
 const INLINE: Slice = Slice { time: Duration::from_millis(1), steps_per_row: 100_000 };
@@ -33,7 +33,7 @@ const MAX_SIMPLE_TIME: Duration = Duration::from_millis(500);
 const MAX_TIME: Duration = Duration::from_secs(10);
 
 /// Filters within the inline limits for their patterns and for each row.
-static SIMPLE: LazyLock<Queue> = LazyLock::new(Queue::new);
+static SIMPLE_FILTERS: LazyLock<Queue> = LazyLock::new(Queue::new);
 /// All other filters.
 static COSTLY_FILTERS: LazyLock<Queue> = LazyLock::new(Queue::new);
 
@@ -61,10 +61,10 @@ struct Slice {
 
 struct Rows<T> {
     pending: VecDeque<T>,
-    kept: Vec<T>,
+    matched: Vec<T>,
 }
 
-enum Stop {
+enum EvalError {
     TooCostly(TooCostly),
     Failed(serde_json::Error),
 }
@@ -74,52 +74,53 @@ pub(super) async fn filtered<T: Serialize + Send + 'static>(
     expression: &str,
     fields: &'static [Field],
     rows: Vec<T>,
-) -> Result<Vec<T>, Failure> {
-    let mut rows = Rows { pending: rows.into(), kept: Vec::new() };
+) -> Result<Vec<T>, HttpError> {
+    let mut rows = Rows { pending: rows.into(), matched: Vec::new() };
     // Errors are ignored here; the background attempt has the full limits and reports them.
     let is_simple = expression.len() <= INLINE_LENGTH
         && Filter::for_listing(expression, fields, INLINE_PATTERN_BYTES)
             .is_ok_and(|filter| rows.advance(&filter, INLINE).is_ok());
     if is_simple && !rows.pending.is_empty() {
-        rows = while_simple(expression, fields, rows).await?;
+        rows = run_simple(expression, fields, rows).await?;
     }
     if is_simple && rows.pending.is_empty() {
-        return Ok(rows.kept);
+        return Ok(rows.matched);
     }
-    in_background(expression, fields, rows, MAX_TIME).await
+    run_costly(expression, fields, rows, MAX_TIME).await
 }
 
 /// Evaluates rows until one is too costly or [`MAX_SIMPLE_TIME`] is spent.
-async fn while_simple<T: Serialize + Send + 'static>(
+async fn run_simple<T: Serialize + Send + 'static>(
     expression: &str,
     fields: &'static [Field],
     mut rows: Rows<T>,
-) -> Result<Rows<T>, Failure> {
-    let _admitted = SIMPLE.admitted.acquire().await.map_err(|_| Failure::shutting_down())?;
+) -> Result<Rows<T>, HttpError> {
+    let _admitted =
+        SIMPLE_FILTERS.admitted.acquire().await.map_err(|_| HttpError::shutting_down())?;
     let mut filter = Filter::for_listing(expression, fields, INLINE_PATTERN_BYTES)?;
     let (mut spent, mut is_simple) = (Duration::ZERO, true);
     while is_simple && !rows.pending.is_empty() && spent < MAX_SIMPLE_TIME {
         let slice = Slice { time: BACKGROUND.time, ..INLINE };
         let advance = move || (rows.advance(&filter, slice).is_ok(), rows, filter);
-        (is_simple, rows, filter) = take_turn(&SIMPLE, &mut spent, advance).await?;
+        (is_simple, rows, filter) = take_turn(&SIMPLE_FILTERS, &mut spent, advance).await?;
     }
     Ok(rows)
 }
 
-async fn in_background<T: Serialize + Send + 'static>(
+async fn run_costly<T: Serialize + Send + 'static>(
     expression: &str,
     fields: &'static [Field],
     mut rows: Rows<T>,
     max_time: Duration,
-) -> Result<Vec<T>, Failure> {
+) -> Result<Vec<T>, HttpError> {
     let _admitted =
-        COSTLY_FILTERS.admitted.acquire().await.map_err(|_| Failure::shutting_down())?;
+        COSTLY_FILTERS.admitted.acquire().await.map_err(|_| HttpError::shutting_down())?;
     let (expression, mut spent) = (expression.to_owned(), Duration::ZERO);
     let compile = move || Filter::for_listing(&expression, fields, MAX_PATTERN_BYTES);
     let mut filter = take_turn(&COSTLY_FILTERS, &mut spent, compile).await??;
     while !rows.pending.is_empty() {
         if spent >= max_time {
-            return Err(Failure::bad_request(format!(
+            return Err(HttpError::bad_request(format!(
                 "the filter needs more than {} s of processing time; simplify it, or query fewer rows",
                 max_time.as_secs()
             )));
@@ -127,15 +128,15 @@ async fn in_background<T: Serialize + Send + 'static>(
         let advance = move || rows.advance(&filter, BACKGROUND).map(|()| (rows, filter));
         (rows, filter) =
             take_turn(&COSTLY_FILTERS, &mut spent, advance).await?.map_err(|stop| match stop {
-                Stop::TooCostly(cause) => {
-                    Failure::bad_request(format!("the filter is too costly for a row: {cause}"))
+                EvalError::TooCostly(cause) => {
+                    HttpError::bad_request(format!("the filter is too costly for a row: {cause}"))
                 }
-                Stop::Failed(cause) => {
-                    Failure::internal(format!("a row cannot be filtered: {cause}"))
+                EvalError::Failed(cause) => {
+                    HttpError::internal(format!("a row cannot be filtered: {cause}"))
                 }
             })?;
     }
-    Ok(rows.kept)
+    Ok(rows.matched)
 }
 
 /// Runs `work` on a blocking thread when one is free, and adds its time to `spent`.
@@ -143,28 +144,30 @@ async fn take_turn<R: Send + 'static>(
     queue: &'static Queue,
     spent: &mut Duration,
     work: impl FnOnce() -> R + Send + 'static,
-) -> Result<R, Failure> {
-    let permit = queue.threads.acquire().await.map_err(|_| Failure::shutting_down())?;
+) -> Result<R, HttpError> {
+    let permit = queue.threads.acquire().await.map_err(|_| HttpError::shutting_down())?;
     let turn = tokio::task::spawn_blocking(move || {
         // Held by the thread, which finishes its slice even if the request is dropped.
         let _permit = permit;
-        let began = Instant::now();
-        (work(), began.elapsed())
+        let started = Instant::now();
+        (work(), started.elapsed())
     });
-    let (result, took) = turn.await.map_err(|_| Failure::internal("the filter was aborted"))?;
-    *spent += took;
+    let (result, elapsed) =
+        turn.await.map_err(|_| HttpError::internal("the filter was aborted"))?;
+    *spent += elapsed;
     Ok(result)
 }
 
 impl<T: Serialize> Rows<T> {
     /// Evaluates at least one row, and more until the slice ends. On error, the row stays pending.
-    fn advance(&mut self, filter: &Filter, slice: Slice) -> Result<(), Stop> {
-        let began = Instant::now();
+    fn advance(&mut self, filter: &Filter, slice: Slice) -> Result<(), EvalError> {
+        let started = Instant::now();
         while let Some(row) = self.pending.front() {
-            let json = serde_json::to_value(row).map_err(Stop::Failed)?;
-            let is_kept = filter.evaluate(&json, slice.steps_per_row).map_err(Stop::TooCostly)?;
-            self.kept.extend(self.pending.pop_front().filter(|_| is_kept));
-            if began.elapsed() >= slice.time {
+            let json = serde_json::to_value(row).map_err(EvalError::Failed)?;
+            let is_match =
+                filter.evaluate(&json, slice.steps_per_row).map_err(EvalError::TooCostly)?;
+            self.matched.extend(self.pending.pop_front().filter(|_| is_match));
+            if started.elapsed() >= slice.time {
                 break;
             }
         }
@@ -190,73 +193,76 @@ mod tests {
     const COSTLY: &str = "Name matches `^a|[bc]{200}d`";
 
     /// A row that records the threads on which it is serialized.
-    struct Watched(Value, Arc<Mutex<Vec<ThreadId>>>);
+    struct TracedRow(Value, Arc<Mutex<Vec<ThreadId>>>);
 
-    impl Serialize for Watched {
+    impl Serialize for TracedRow {
         fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
             self.1.lock().unwrap().push(thread::current().id());
             self.0.serialize(serializer)
         }
     }
 
-    fn watched(count: usize, threads: &Arc<Mutex<Vec<ThreadId>>>) -> Vec<Watched> {
+    fn traced_rows(count: usize, threads: &Arc<Mutex<Vec<ThreadId>>>) -> Vec<TracedRow> {
         let name = |number: usize| format!("{}{number:0999}", ["a", "x"][number % 2]);
-        (0..count).map(|at| Watched(json!({"Name": name(at)}), Arc::clone(threads))).collect()
+        (0..count).map(|at| TracedRow(json!({"Name": name(at)}), Arc::clone(threads))).collect()
     }
 
     #[test]
     fn cheap_filter_runs_inline() {
         let rows = vec![json!({"Name": "web-1"})];
-        let kept = filtered(r"Name matches `^web-\d+$`", &FIELDS, rows.clone()).now_or_never();
-        assert_eq!(kept, Some(Ok(rows)));
+        let matched = filtered(r"Name matches `^web-\d+$`", &FIELDS, rows.clone()).now_or_never();
+        assert_eq!(matched, Some(Ok(rows)));
     }
 
     #[tokio::test]
     async fn costly_filter_runs_in_background_and_preserves_order() {
         let threads = Arc::default();
-        let kept = filtered(COSTLY, &FIELDS, watched(40, &threads)).await.unwrap();
-        let own =
+        let matched = filtered(COSTLY, &FIELDS, traced_rows(40, &threads)).await.unwrap();
+        let inline_rows =
             threads.lock().unwrap().iter().filter(|id| **id == thread::current().id()).count();
-        assert!(own <= 1, "{own} rows were evaluated inline");
-        let expected = watched(40, &threads).into_iter().step_by(2);
-        assert!(kept.into_iter().map(|row| row.0).eq(expected.map(|row| row.0)));
+        assert!(inline_rows <= 1, "{inline_rows} rows were evaluated inline");
+        let expected = traced_rows(40, &threads).into_iter().step_by(2);
+        assert!(matched.into_iter().map(|row| row.0).eq(expected.map(|row| row.0)));
     }
 
     #[tokio::test]
     async fn simple_filter_does_not_wait_for_costly_ones() {
         let _all = COSTLY_FILTERS.admitted.acquire_many(32).await.unwrap();
         let rows: Vec<Value> = (0..3_000).map(|at| json!({"Name": at.to_string()})).collect();
-        let kept = filtered("Name == `2999`", &FIELDS, rows);
-        let kept = tokio::time::timeout(Duration::from_secs(30), kept).await.unwrap();
-        assert_eq!(kept, Ok(vec![json!({"Name": "2999"})]));
+        let matched = filtered("Name == `2999`", &FIELDS, rows);
+        let matched = tokio::time::timeout(Duration::from_secs(30), matched).await.unwrap();
+        assert_eq!(matched, Ok(vec![json!({"Name": "2999"})]));
     }
 
     #[tokio::test]
     async fn dropping_request_cancels_filter() {
         let threads = Arc::<Mutex<Vec<ThreadId>>>::default();
-        let mut pace = tokio::time::interval(Duration::from_millis(1));
-        let begun = async {
+        let mut ticker = tokio::time::interval(Duration::from_millis(1));
+        let started = async {
             while threads.lock().unwrap().len() < 3 {
-                pace.tick().await;
+                ticker.tick().await;
             }
         };
         tokio::select! {
             biased;
-            () = begun => {}
-            _ = filtered(COSTLY, &FIELDS, watched(20_000, &threads)) => panic!("the filter finished before it was cancelled"),
+            () = started => {}
+            _ = filtered(COSTLY, &FIELDS, traced_rows(20_000, &threads)) => panic!("the filter finished before it was cancelled"),
         }
         // The last slice drops the rows.
         while Arc::strong_count(&threads) > 1 {
-            pace.tick().await;
+            ticker.tick().await;
         }
         assert!(threads.lock().unwrap().len() < 20_000);
     }
 
     #[tokio::test]
     async fn filter_over_budget_is_bad_request() {
-        let rows = Rows { pending: [json!({"Name": "a"})].into(), kept: Vec::new() };
-        let late = in_background(COSTLY, &FIELDS, rows, Duration::ZERO).await.unwrap_err();
-        assert!(late.status == 400 && late.text.contains("processing time"), "{late:?}");
+        let rows = Rows { pending: [json!({"Name": "a"})].into(), matched: Vec::new() };
+        let timed_out = run_costly(COSTLY, &FIELDS, rows, Duration::ZERO).await.unwrap_err();
+        assert!(
+            timed_out.status == 400 && timed_out.text.contains("processing time"),
+            "{timed_out:?}"
+        );
         let long = vec![json!({"Name": "b".repeat(500_000)})];
         let costly = filtered(COSTLY, &FIELDS, long).await.unwrap_err();
         assert!(costly.status == 400 && costly.text.contains("50000000 steps"), "{costly:?}");

@@ -6,7 +6,7 @@ use http::StatusCode;
 use model::Str;
 use parking_lot::Mutex;
 
-use crate::error::Failure;
+use crate::error::HttpError;
 
 /// Maximum number of streams of one listener.
 const MAX_STREAMS: usize = 1000;
@@ -50,16 +50,19 @@ impl Share {
         }
     }
 
-    fn exhausted(&self) -> Failure {
+    fn exhausted(&self) -> HttpError {
         let too_many = StatusCode::TOO_MANY_REQUESTS;
-        let (status, whose, remedy) = match self {
+        let (status, scope, remedy) = match self {
             Self::Token(_) => (too_many, "with this token", "close some"),
             Self::Address(_) => (too_many, "from this address", "close some"),
             Self::Anonymous => (too_many, "without a token", "log in"),
             Self::Listener => (StatusCode::SERVICE_UNAVAILABLE, "on this agent", "try again later"),
         };
         let limit = self.limit();
-        Failure::new(status, format!("too many pages are open {whose} (maximum {limit}); {remedy}"))
+        HttpError::new(
+            status,
+            format!("too many pages are open {scope} (maximum {limit}); {remedy}"),
+        )
     }
 }
 
@@ -68,7 +71,7 @@ impl StreamQuota {
     ///
     /// # Errors
     /// Fails with the first limit that is exhausted.
-    pub(crate) fn acquire(&self, mut shares: Vec<Share>) -> Result<StreamPermit, Failure> {
+    pub(crate) fn acquire(&self, mut shares: Vec<Share>) -> Result<StreamPermit, HttpError> {
         shares.push(Share::Listener);
         let mut open = self.0.lock();
         let is_full = |share: &&Share| open.get(*share).is_some_and(|open| *open >= share.limit());

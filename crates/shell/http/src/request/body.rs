@@ -14,27 +14,27 @@ use syntax::{
     text::{self, EncodingError},
 };
 
-use crate::error::Failure;
+use crate::error::HttpError;
 
 /// Maximum size of a JSON body, in bytes. Raft log entries have the same limit.
 pub(crate) const MAX_JSON: usize = 1 << 20;
 /// Maximum number of bytes drained from an oversized body. A client that is still sending when the
 /// connection closes would miss the response.
-const DISCARDED: u64 = 16 << 20;
+const MAX_DISCARD_BYTES: u64 = 16 << 20;
 /// Maximum time spent draining the body of a rejected request.
 const DISCARD_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum size of a body that is read without further checks, in bytes.
 const MAX_SMALL_BODY: u64 = 64 << 10;
 /// Base timeout for receiving a body. It is extended for each MiB of the size limit.
-const PATIENCE: Duration = Duration::from_secs(60);
-const FOR_EACH_MIB: Duration = Duration::from_secs(1);
+const RECEIVE_TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT_PER_MIB: Duration = Duration::from_secs(1);
 /// Keys of free-text fields, in which invalid UTF-8 is tolerated.
-const REPORTS: [&str; 2] = ["Output", "Notes"];
+const FREE_TEXT_KEYS: [&str; 2] = ["Output", "Notes"];
 
 /// The outcome of reading a body.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Received {
-    Whole(Bytes),
+pub(crate) enum ReceivedBody {
+    Complete(Bytes),
     /// The body or its `Content-Length` exceeds the limit.
     TooLarge {
         /// The greater of the declared and the received size, in bytes.
@@ -44,7 +44,7 @@ pub(crate) enum Received {
     },
 }
 
-/// Reads a body of at most `limit` bytes. A larger one is drained, up to [`DISCARDED`], so that the
+/// Reads a body of at most `limit` bytes. A larger one is drained, up to [`MAX_DISCARD_BYTES`], so that the
 /// client sees the error.
 ///
 /// `admit` is awaited before more than [`MAX_SMALL_BODY`] is buffered, and may reject the request.
@@ -52,24 +52,25 @@ pub(crate) enum Received {
 pub(crate) async fn receive<B, Permit>(
     mut body: B,
     limit: usize,
-    admit: impl Future<Output = Result<Permit, Failure>>,
-) -> Result<Received, Failure>
+    admit: impl Future<Output = Result<Permit, HttpError>>,
+) -> Result<ReceivedBody, HttpError>
 where
     B: Body<Data = Bytes> + Unpin,
     B::Error: std::fmt::Display,
 {
-    let said = body.size_hint().lower();
-    if said > DISCARDED.max(limit as u64) {
-        return Ok(Received::TooLarge { size: said, limit });
+    let declared = body.size_hint().lower();
+    if declared > MAX_DISCARD_BYTES.max(limit as u64) {
+        return Ok(ReceivedBody::TooLarge { size: declared, limit });
     }
-    let broken = |error: B::Error| {
-        Failure::bad_request(format!("the request's body did not arrive whole: {error}"))
+    let read_error = |error: B::Error| {
+        HttpError::bad_request(format!("the request's body did not arrive whole: {error}"))
     };
     let read = async {
         let (mut bytes, mut size) = (BytesMut::new(), 0);
         let (mut admit, mut permit) = (pin!(admit), None);
         loop {
-            if permit.is_none() && (MAX_SMALL_BODY + 1..=limit as u64).contains(&said.max(size)) {
+            if permit.is_none() && (MAX_SMALL_BODY + 1..=limit as u64).contains(&declared.max(size))
+            {
                 match admit.as_mut().await {
                     Ok(granted) => permit = Some(granted),
                     Err(failure) => {
@@ -79,40 +80,40 @@ where
                 }
             }
             let Some(frame) = body.frame().await else { break };
-            let Ok(data) = frame.map_err(broken)?.into_data() else { continue };
+            let Ok(data) = frame.map_err(read_error)?.into_data() else { continue };
             size += data.len() as u64;
-            if said.max(size) <= limit as u64 {
+            if declared.max(size) <= limit as u64 {
                 bytes.extend_from_slice(&data);
                 continue;
             }
             bytes = BytesMut::new();
-            if size > DISCARDED.max(limit as u64) {
+            if size > MAX_DISCARD_BYTES.max(limit as u64) {
                 break;
             }
         }
-        let size = size.max(said);
+        let size = size.max(declared);
         if size > limit as u64 {
-            return Ok(Received::TooLarge { size, limit });
+            return Ok(ReceivedBody::TooLarge { size, limit });
         }
-        Ok(Received::Whole(bytes.freeze()))
+        Ok(ReceivedBody::Complete(bytes.freeze()))
     };
     let mibs = u32::try_from(limit >> 20).unwrap_or(u32::MAX);
-    let patience = PATIENCE.saturating_add(FOR_EACH_MIB.saturating_mul(mibs));
-    tokio::time::timeout(patience, read).await.unwrap_or_else(|_| {
-        let text = format!("the request's body did not arrive within {} s", patience.as_secs());
-        Err(Failure::new(StatusCode::REQUEST_TIMEOUT, text))
+    let timeout = RECEIVE_TIMEOUT.saturating_add(TIMEOUT_PER_MIB.saturating_mul(mibs));
+    tokio::time::timeout(timeout, read).await.unwrap_or_else(|_| {
+        let text = format!("the request's body did not arrive within {} s", timeout.as_secs());
+        Err(HttpError::new(StatusCode::REQUEST_TIMEOUT, text))
     })
 }
 
-/// Drains the body of a rejected request, up to [`DISCARDED`], so that the client sees the
+/// Drains the body of a rejected request, up to [`MAX_DISCARD_BYTES`], so that the client sees the
 /// response.
 pub(crate) async fn discard<B: Body<Data = Bytes> + Unpin>(body: &mut B) {
-    if body.size_hint().lower() > DISCARDED {
+    if body.size_hint().lower() > MAX_DISCARD_BYTES {
         return;
     }
     let read = async {
         let mut size = 0;
-        while size <= DISCARDED {
+        while size <= MAX_DISCARD_BYTES {
             let Some(Ok(frame)) = body.frame().await else { break };
             size += frame.data_ref().map_or(0, Bytes::len) as u64;
         }
@@ -132,12 +133,12 @@ pub(crate) enum BodyError {
     #[error("{0} at line {line} column {column}", line = .0.line, column = .0.column)]
     Encoding(EncodingError),
     /// An unrecognized key.
-    #[error("json: unknown field {key:?}{}", meant.map_or_else(String::new, |meant| format!("; did you mean {meant}?")))]
+    #[error("json: unknown field {key:?}{}", suggestion.map_or_else(String::new, |suggestion| format!("; did you mean {suggestion}?")))]
     UnknownField {
         /// The key as the client wrote it.
         key: String,
         /// A known key with a similar spelling.
-        meant: Option<&'static str>,
+        suggestion: Option<&'static str>,
     },
     /// A value of the wrong type, or a key given in two spellings.
     #[error("{0}")]
@@ -147,9 +148,9 @@ pub(crate) enum BodyError {
 impl From<Problem> for BodyError {
     fn from(problem: Problem) -> Self {
         match problem {
-            Problem::Unknown { path, meant } => {
+            Problem::Unknown { path, meant: suggestion } => {
                 let key = path.rsplit('.').next().unwrap_or(&path).to_owned();
-                Self::UnknownField { key, meant }
+                Self::UnknownField { key, suggestion }
             }
             other => Self::Field(other),
         }
@@ -161,12 +162,12 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<Value, BodyError> {
     if bytes.iter().all(u8::is_ascii_whitespace) {
         return Err(BodyError::Empty);
     }
-    serde_json::from_slice(bytes).or_else(|error| reread(bytes, error))
+    serde_json::from_slice(bytes).or_else(|error| parse_lenient(bytes, error))
 }
 
 /// Retries parsing JSON that is not plain UTF-8: it has a BOM, is UTF-16, contains a lone
 /// surrogate, or has free text in another encoding.
-fn reread(bytes: &[u8], error: serde_json::Error) -> Result<Value, BodyError> {
+fn parse_lenient(bytes: &[u8], error: serde_json::Error) -> Result<Value, BodyError> {
     match text::decode(bytes.to_vec()) {
         Ok(text) => {
             serde_json::from_str(&without_lone_surrogates(&text)).map_err(BodyError::Syntax)
@@ -175,20 +176,20 @@ fn reread(bytes: &[u8], error: serde_json::Error) -> Result<Value, BodyError> {
             let text = String::from_utf8_lossy(bytes);
             let text = without_lone_surrogates(&text);
             let value = serde_json::from_str(&text).map_err(|_| BodyError::Syntax(error))?;
-            if has_whole_names(&value) { Ok(value) } else { Err(BodyError::Encoding(cause)) }
+            if has_intact_names(&value) { Ok(value) } else { Err(BodyError::Encoding(cause)) }
         }
     }
 }
 
 /// Returns `true` if replacement characters occur only in free-text fields. Consul accepts them
 /// anywhere; damaged check output is still useful, but a damaged name would be a different name.
-fn has_whole_names(value: &Value) -> bool {
-    let is_report = |key: &str| REPORTS.iter().any(|name| is_spelling_of(key, name));
+fn has_intact_names(value: &Value) -> bool {
+    let is_free_text = |key: &str| FREE_TEXT_KEYS.iter().any(|name| is_spelling_of(key, name));
     match value {
         Value::String(text) => !text.contains('\u{fffd}'),
-        Value::Array(items) => items.iter().all(has_whole_names),
+        Value::Array(items) => items.iter().all(has_intact_names),
         Value::Object(object) => object.iter().all(|(key, value)| {
-            !key.contains('\u{fffd}') && (is_report(key) || has_whole_names(value))
+            !key.contains('\u{fffd}') && (is_free_text(key) || has_intact_names(value))
         }),
         _ => true,
     }
@@ -243,8 +244,8 @@ mod tests {
         assert_eq!(read(&utf16.collect::<Vec<u8>>()).unwrap().0, "grün".into());
         assert_eq!(read(b"\xef\xbb\xbf{\"Name\":\"a\"}").unwrap().0, "a".into());
         assert_eq!(read(b"{\"notes\":\"gr\xfcn\"}").unwrap().1, "gr\u{fffd}n".into());
-        let refused = read(b"{\"Name\":\"gr\xfcn\"}").unwrap_err();
-        assert!(refused.contains("Latin-1") && refused.ends_with("line 1 column 12"), "{refused}");
+        let error = read(b"{\"Name\":\"gr\xfcn\"}").unwrap_err();
+        assert!(error.contains("Latin-1") && error.ends_with("line 1 column 12"), "{error}");
     }
 
     #[test]
@@ -278,9 +279,9 @@ mod tests {
     #[tokio::test]
     async fn enforces_size_limit() {
         let whole = receive(Full::from("12345"), 5, async { Ok(()) }).await.unwrap();
-        assert_eq!(whole, Received::Whole(Bytes::from("12345")));
+        assert_eq!(whole, ReceivedBody::Complete(Bytes::from("12345")));
         let large = receive(Full::from("123456"), 5, async { Ok(()) }).await.unwrap();
-        assert_eq!(large, Received::TooLarge { size: 6, limit: 5 });
+        assert_eq!(large, ReceivedBody::TooLarge { size: 6, limit: 5 });
     }
 
     proptest! {

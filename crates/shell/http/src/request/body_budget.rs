@@ -12,7 +12,7 @@ use model::Str;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::error::Failure;
+use crate::error::HttpError;
 
 /// Maximum total size of the large bodies that one client is sending, in bytes. It is more than
 /// 250 bodies of the default maximum size, which is what one HTTP/2 connection can carry at once.
@@ -32,7 +32,7 @@ impl BodyBudgets {
         &self,
         client: ClientKey,
         size: usize,
-    ) -> Result<OwnedSemaphorePermit, Failure> {
+    ) -> Result<OwnedSemaphorePermit, HttpError> {
         let mut budgets = self.0.lock();
         let budget = budgets.get(&client).and_then(Weak::upgrade).unwrap_or_else(|| {
             budgets.retain(|_, budget| budget.strong_count() > 0);
@@ -45,7 +45,7 @@ impl BodyBudgets {
                 "this client is sending more than {} MiB of request bodies at once; retry when some have been sent",
                 MAX_BYTES_PER_CLIENT >> 20
             );
-            Failure::new(StatusCode::TOO_MANY_REQUESTS, text)
+            HttpError::new(StatusCode::TOO_MANY_REQUESTS, text)
         })
     }
 }

@@ -13,23 +13,23 @@ pub(crate) mod tenancy;
 pub(crate) mod txn;
 
 use crate::{
-    error::Failure,
-    request::{read_options::require_own, tenancy::InBody},
+    error::HttpError,
+    request::{read_options::require_local_datacenter, tenancy::BodyTenancy},
 };
 
 /// The prefix that most endpoints use for body decoding errors.
-pub(crate) const UNDECODABLE: &str = "Request decode failed: ";
+pub(crate) const DECODE_FAILED: &str = "Request decode failed: ";
 
 /// The datacenter, tenancy and peer fields common to catalog request bodies.
 #[derive(Clone, Debug, Default)]
-struct Place {
+struct CatalogTarget {
     datacenter: model::Str,
     partition: model::Str,
     namespace: model::Str,
     peer: model::Str,
 }
 
-impl Place {
+impl CatalogTarget {
     fn read(fields: &mut syntax::decoder::Fields<'_, '_>) -> Self {
         fields.ignore(&["Token", "CreateIndex", "ModifyIndex"]);
         Self {
@@ -40,16 +40,16 @@ impl Place {
         }
     }
 
-    fn names(&self) -> InBody<'_> {
-        InBody::new(&self.partition, &self.namespace)
+    fn tenancy(&self) -> BodyTenancy<'_> {
+        BodyTenancy::new(&self.partition, &self.namespace)
     }
 
     /// Rejects writes to imported data or to another datacenter.
-    fn require_ours(&self, verb: &str, datacenter: &str) -> Result<(), Failure> {
+    fn require_local(&self, verb: &str, datacenter: &str) -> Result<(), HttpError> {
         if !self.peer.is_empty() {
             let text = format!("cannot {verb} requests with PeerName in them");
-            return Err(Failure::internal(text));
+            return Err(HttpError::internal(text));
         }
-        require_own(&self.datacenter, datacenter)
+        require_local_datacenter(&self.datacenter, datacenter)
     }
 }

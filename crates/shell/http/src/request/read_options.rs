@@ -7,7 +7,7 @@ use http::{HeaderMap, header::CACHE_CONTROL};
 use server::{Consistency, ReadOptions};
 use syntax::duration::GoDuration;
 
-use crate::{error::Failure, uri::query::Params};
+use crate::{error::HttpError, uri::query::Params};
 
 /// The agent's settings for blocking queries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,7 +15,7 @@ pub(crate) struct WaitLimits {
     /// `default_query_time`: the wait time if the request has no `?wait`.
     pub(crate) default: Duration,
     /// `max_query_time`: the maximum wait time.
-    pub(crate) longest: Duration,
+    pub(crate) max: Duration,
     /// `http_config.use_cache`: if `false`, `?cached` is ignored.
     pub(crate) use_cache: bool,
 }
@@ -43,21 +43,21 @@ impl ReadRequest {
         headers: &HeaderMap,
         limits: WaitLimits,
         datacenter: &str,
-    ) -> Result<Self, Failure> {
+    ) -> Result<Self, HttpError> {
         require_datacenter(params, datacenter)?;
         let min_index = match params.get("index") {
             "" => 0,
-            text => text.parse().map_err(|_| Failure::bad_request("Invalid index"))?,
+            text => text.parse().map_err(|_| HttpError::bad_request("Invalid index"))?,
         };
         let wait = match params.get("wait") {
             "" => Duration::ZERO,
-            text => wait(text).ok_or_else(|| Failure::bad_request("Invalid wait time"))?,
+            text => wait(text).ok_or_else(|| HttpError::bad_request("Invalid wait time"))?,
         };
         let wait = if wait.is_zero() { limits.default } else { wait };
         let max_stale = match params.get("max_stale") {
             "" => None,
-            text => Some(wait_of(text).ok_or_else(|| {
-                Failure::bad_request(format!("Invalid max_stale value {text:?}"))
+            text => Some(parse_non_negative(text).ok_or_else(|| {
+                HttpError::bad_request(format!("Invalid max_stale value {text:?}"))
             })?)
             .filter(|age| !age.is_zero()),
         };
@@ -66,7 +66,7 @@ impl ReadRequest {
             (params.has("consistent"), limits.use_cache && params.has("cached"));
         let conflict = |first: &str| {
             let text = format!("Cannot specify ?{first} with ?consistent, conflicting semantics.");
-            Err(Failure::bad_request(text))
+            Err(HttpError::bad_request(text))
         };
         if stale && consistent {
             return conflict("stale");
@@ -77,7 +77,7 @@ impl ReadRequest {
         let max_age = max_age(headers)?;
         Ok(Self {
             min_index,
-            wait: wait.min(limits.longest),
+            wait: wait.min(limits.max),
             consistency: match (consistent, stale && !params.has("leader")) {
                 (true, _) => Consistency::Consistent,
                 (false, true) => Consistency::Stale,
@@ -90,7 +90,7 @@ impl ReadRequest {
     }
 
     /// Forces the read to go to the leader, as peering reads require.
-    pub(crate) const fn by_leader(self) -> Self {
+    pub(crate) const fn on_leader(self) -> Self {
         Self { consistency: Consistency::Default, max_stale: None, ..self }
     }
 
@@ -100,53 +100,56 @@ impl ReadRequest {
     }
 
     /// Forces a stale read from the local store.
-    pub(crate) const fn by_store(self) -> Self {
+    pub(crate) const fn stale(self) -> Self {
         Self { consistency: Consistency::Stale, max_stale: None, ..self }
     }
 
     /// Disables blocking.
-    pub(crate) const fn at_once(self) -> Self {
+    pub(crate) const fn non_blocking(self) -> Self {
         Self { min_index: 0, ..self }
     }
 
     /// Converts to options for the cluster client. `jitter`, between 0 and 1, extends the wait by
     /// up to 1/16, so that clients woken together do not all return together.
-    pub(crate) fn options(&self, chance: f64) -> ReadOptions {
+    pub(crate) fn options(&self, jitter: f64) -> ReadOptions {
         ReadOptions {
             min_index: self.min_index,
-            wait: self.wait + self.wait.mul_f64(chance.clamp(0.0, 1.0) / 16.0),
+            wait: self.wait + self.wait.mul_f64(jitter.clamp(0.0, 1.0) / 16.0),
             consistency: self.consistency,
         }
     }
 }
 
 /// Rejects a request for another datacenter.
-pub(crate) fn require_datacenter(params: &Params, datacenter: &str) -> Result<(), Failure> {
-    require_own(params.value("datacenter").unwrap_or_else(|| params.get("dc")), datacenter)
+pub(crate) fn require_datacenter(params: &Params, datacenter: &str) -> Result<(), HttpError> {
+    require_local_datacenter(
+        params.value("datacenter").unwrap_or_else(|| params.get("dc")),
+        datacenter,
+    )
 }
 
 /// Rejects a datacenter name other than the local one. An empty name means the local one.
-pub(crate) fn require_own(named: &str, own: &str) -> Result<(), Failure> {
-    match named.is_empty() || named.eq_ignore_ascii_case(own) {
+pub(crate) fn require_local_datacenter(requested: &str, local: &str) -> Result<(), HttpError> {
+    match requested.is_empty() || requested.eq_ignore_ascii_case(local) {
         true => Ok(()),
-        false => Err(Failure::internal("No path to datacenter")),
+        false => Err(HttpError::internal("No path to datacenter")),
     }
 }
 
 /// Parses a duration; a negative one is treated as absent.
 fn wait(text: &str) -> Option<Duration> {
-    let span: GoDuration = text.parse().ok()?;
-    Some(span.to_std().unwrap_or_default())
+    let duration: GoDuration = text.parse().ok()?;
+    Some(duration.to_std().unwrap_or_default())
 }
 
 /// Parses a non-negative duration.
-fn wait_of(text: &str) -> Option<Duration> {
+fn parse_non_negative(text: &str) -> Option<Duration> {
     text.parse::<GoDuration>().ok()?.to_std()
 }
 
 /// Parses `max-age` from `Cache-Control`. An invalid `max-age` or `stale-if-error` is an error.
 /// Other directives are ignored, because a replicated store needs no revalidation.
-fn max_age(headers: &HeaderMap) -> Result<Option<Duration>, Failure> {
+fn max_age(headers: &HeaderMap) -> Result<Option<Duration>, HttpError> {
     let Some(value) = headers.get(CACHE_CONTROL) else { return Ok(None) };
     let text = String::from_utf8_lossy(value.as_bytes()).to_ascii_lowercase();
     let mut max_age = None;
@@ -155,8 +158,8 @@ fn max_age(headers: &HeaderMap) -> Result<Option<Duration>, Failure> {
         if !matches!(name, "max-age" | "stale-if-error") {
             continue;
         }
-        let unreadable = |_| Failure::bad_request("Invalid Cache-Control header.");
-        let seconds = Duration::from_secs(seconds.parse().map_err(unreadable)?);
+        let invalid = |_| HttpError::bad_request("Invalid Cache-Control header.");
+        let seconds = Duration::from_secs(seconds.parse().map_err(invalid)?);
         if name == "max-age" {
             max_age = Some(seconds);
         }
@@ -170,7 +173,7 @@ mod tests {
 
     const LIMITS: WaitLimits = WaitLimits {
         default: Duration::from_secs(300),
-        longest: Duration::from_secs(600),
+        max: Duration::from_secs(600),
         use_cache: true,
     };
 
@@ -220,7 +223,7 @@ mod tests {
         assert_eq!(parsed("stale&consistent"), Err((400, conflict.into())));
         let conflict = "Cannot specify ?cached with ?consistent, conflicting semantics.";
         assert_eq!(parsed("cached&consistent"), Err((400, conflict.into())));
-        assert_eq!(parsed("stale").unwrap().by_leader().consistency, Consistency::Default);
+        assert_eq!(parsed("stale").unwrap().on_leader().consistency, Consistency::Default);
     }
 
     #[test]

@@ -8,13 +8,13 @@ use model::{
 };
 
 use crate::{
-    error::Failure,
-    request::tenancy::{Asked, InBody, Named, Place},
+    error::HttpError,
+    request::tenancy::{BodyTenancy, NameSource, RequestedTenancy, SourcedName},
 };
 
 /// The namespaces that a request may cover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Reach {
+enum NamespaceRange {
     One,
     /// One namespace, or all in the partition with `*`.
     Any,
@@ -25,7 +25,7 @@ enum Reach {
 pub(crate) struct ScopeResolver<'a> {
     pub(crate) agent: &'a Agent,
     /// The tenancy named in the query string and the headers.
-    pub(crate) asked: &'a Asked,
+    pub(crate) requested: &'a RequestedTenancy,
     /// The value of `?peer=`; empty for local rows.
     pub(crate) peer: &'a str,
     /// True for `GET`. Only reads can address a peer's namespaces.
@@ -33,7 +33,7 @@ pub(crate) struct ScopeResolver<'a> {
 }
 
 impl ScopeResolver<'_> {
-    pub(crate) fn own_partition(&self) -> Str {
+    pub(crate) fn agent_partition(&self) -> Str {
         self.agent.config().node.partition.as_str().into()
     }
 
@@ -41,13 +41,13 @@ impl ScopeResolver<'_> {
     ///
     /// # Errors
     /// Fails if it does not exist.
-    pub(crate) fn partition(&self) -> Result<Str, Failure> {
-        self.partition_of(self.asked)
+    pub(crate) fn partition(&self) -> Result<Str, HttpError> {
+        self.resolve_partition(self.requested)
     }
 
     /// Like [`Self::partition`], for lists: `*` stands for all partitions.
-    pub(crate) fn listed_partition(&self) -> Result<Str, Failure> {
-        match &self.asked.partition {
+    pub(crate) fn partition_for_list(&self) -> Result<Str, HttpError> {
+        match &self.requested.partition {
             Some(named) if &*named.name == ALL_PARTITIONS => Ok(named.name.clone()),
             _ => self.partition(),
         }
@@ -57,49 +57,49 @@ impl ScopeResolver<'_> {
     ///
     /// # Errors
     /// Fails if either does not exist or is `*`.
-    pub(crate) fn tenancy(&self) -> Result<Tenancy, Failure> {
-        self.tenancy_of(self.asked, Reach::One)
+    pub(crate) fn tenancy(&self) -> Result<Tenancy, HttpError> {
+        self.resolve_tenancy(self.requested, NamespaceRange::One)
     }
 
     /// Like [`Self::tenancy`], for lists: the namespace may be `*`.
-    pub(crate) fn listed_tenancy(&self) -> Result<Tenancy, Failure> {
-        self.tenancy_of(self.asked, Reach::Any)
+    pub(crate) fn tenancy_for_list(&self) -> Result<Tenancy, HttpError> {
+        self.resolve_tenancy(self.requested, NamespaceRange::Any)
     }
 
     /// Like [`Self::tenancy`], also considering the tenancy given in the body.
     ///
     /// # Errors
     /// Also fails if the body contradicts the rest of the request.
-    pub(crate) fn tenancy_with(&self, bodies: &[InBody<'_>]) -> Result<Tenancy, Failure> {
-        self.tenancy_of(&self.asked_with(bodies)?, Reach::One)
+    pub(crate) fn tenancy_with(&self, bodies: &[BodyTenancy<'_>]) -> Result<Tenancy, HttpError> {
+        self.resolve_tenancy(&self.requested_with(bodies)?, NamespaceRange::One)
     }
 
     /// Like [`Self::partition`], also considering the partition given in the body.
-    pub(crate) fn partition_with(&self, name: &str) -> Result<Str, Failure> {
-        self.partition_of(&self.asked.and(InBody::new(name, ""))?)
+    pub(crate) fn partition_with(&self, name: &str) -> Result<Str, HttpError> {
+        self.resolve_partition(&self.requested.merge_body(BodyTenancy::new(name, ""))?)
     }
 
     /// Returns the catalog scope: local, or with `?peer=` the data imported from that peer.
-    pub(crate) fn catalog(&self) -> Result<Scope, Failure> {
+    pub(crate) fn catalog(&self) -> Result<Scope, HttpError> {
         Ok(self.scope_in(&self.partition()?))
     }
 
     /// Returns the catalog scope and a single namespace.
-    pub(crate) fn rows(&self) -> Result<(Scope, Str), Failure> {
+    pub(crate) fn catalog_namespace(&self) -> Result<(Scope, Str), HttpError> {
         let Tenancy { partition, namespace } = self.tenancy()?;
         Ok((self.scope_in(&partition), namespace))
     }
 
     /// Returns the catalog scope and a namespace, which may be `*`.
-    pub(crate) fn listed_rows(&self) -> Result<(Scope, Str), Failure> {
-        let Tenancy { partition, namespace } = self.listed_tenancy()?;
+    pub(crate) fn catalog_namespace_for_list(&self) -> Result<(Scope, Str), HttpError> {
+        let Tenancy { partition, namespace } = self.tenancy_for_list()?;
         Ok((self.scope_in(&partition), namespace))
     }
 
-    /// Like [`Self::listed_tenancy`], but the namespace defaults to `*`.
-    pub(crate) fn partition_wide(&self) -> Result<Tenancy, Failure> {
-        let tenancy = self.listed_tenancy()?;
-        Ok(match self.asked.namespace {
+    /// Like [`Self::tenancy_for_list`], but the namespace defaults to `*`.
+    pub(crate) fn partition_wide(&self) -> Result<Tenancy, HttpError> {
+        let tenancy = self.tenancy_for_list()?;
+        Ok(match self.requested.namespace {
             Some(_) => tenancy,
             None => Tenancy { namespace: ALL_NAMESPACES.into(), ..tenancy },
         })
@@ -107,45 +107,59 @@ impl ScopeResolver<'_> {
 
     /// Resolves the tenancy of a qualified service name. Omitted parts default to those of the
     /// request. With `allow_wildcard`, the namespace may be `*`.
-    pub(crate) fn tenancy_of_parts(
+    pub(crate) fn tenancy_from_parts(
         &self,
-        parts: [(Place, &str); 2],
-        any: bool,
-    ) -> Result<Tenancy, Failure> {
-        self.tenancy_of(&self.asked.or_parts(parts), if any { Reach::Any } else { Reach::One })
+        parts: [(NameSource, &str); 2],
+        allow_wildcard: bool,
+    ) -> Result<Tenancy, HttpError> {
+        self.resolve_tenancy(
+            &self.requested.override_with(parts),
+            if allow_wildcard { NamespaceRange::Any } else { NamespaceRange::One },
+        )
     }
 
     /// Returns the namespace of an agent-local request, which may be `*`.
     ///
     /// # Errors
     /// Fails if the request names a partition other than the agent's.
-    pub(crate) fn local_namespace(&self) -> Result<Str, Failure> {
-        self.local_of(self.asked, Reach::Any)
+    pub(crate) fn local_namespace(&self) -> Result<Str, HttpError> {
+        self.resolve_local_namespace(self.requested, NamespaceRange::Any)
     }
 
     /// Like [`Self::one_local_namespace`], also considering the namespace given in the body.
-    pub(crate) fn local_namespace_with(&self, bodies: &[InBody<'_>]) -> Result<Str, Failure> {
-        self.local_of(&self.asked_with(bodies)?, Reach::One)
+    pub(crate) fn local_namespace_with(
+        &self,
+        bodies: &[BodyTenancy<'_>],
+    ) -> Result<Str, HttpError> {
+        self.resolve_local_namespace(&self.requested_with(bodies)?, NamespaceRange::One)
     }
 
     /// Like [`Self::local_namespace`], but rejects `*`.
-    pub(crate) fn one_local_namespace(&self) -> Result<Str, Failure> {
-        self.local_of(self.asked, Reach::One)
+    pub(crate) fn one_local_namespace(&self) -> Result<Str, HttpError> {
+        self.resolve_local_namespace(self.requested, NamespaceRange::One)
     }
 
-    fn local_of(&self, asked: &Asked, reach: Reach) -> Result<Str, Failure> {
-        let own = self.own_partition();
-        if let Some(named) = asked.partition.as_ref().filter(|named| named.name != own) {
-            return Err(named.place.invalid(&format!(
-                "this agent is in partition {own:?}; ask an agent in partition {:?}",
+    fn resolve_local_namespace(
+        &self,
+        requested: &RequestedTenancy,
+        range: NamespaceRange,
+    ) -> Result<Str, HttpError> {
+        let agent_partition = self.agent_partition();
+        if let Some(named) =
+            requested.partition.as_ref().filter(|named| named.name != agent_partition)
+        {
+            return Err(named.source.invalid(&format!(
+                "this agent is in partition {agent_partition:?}; ask an agent in partition {:?}",
                 &*named.name,
             )));
         }
-        Ok(self.tenancy_of(asked, reach)?.namespace)
+        Ok(self.resolve_tenancy(requested, range)?.namespace)
     }
 
-    fn asked_with(&self, bodies: &[InBody<'_>]) -> Result<Asked, Failure> {
-        bodies.iter().try_fold(self.asked.clone(), |asked, body| asked.and(*body))
+    fn requested_with(&self, bodies: &[BodyTenancy<'_>]) -> Result<RequestedTenancy, HttpError> {
+        bodies
+            .iter()
+            .try_fold(self.requested.clone(), |requested, body| requested.merge_body(*body))
     }
 
     fn scope_in(&self, partition: &str) -> Scope {
@@ -155,54 +169,58 @@ impl ScopeResolver<'_> {
         }
     }
 
-    fn partition_of(&self, asked: &Asked) -> Result<Str, Failure> {
-        let named = asked.partition.as_ref();
-        let name = named.map_or_else(|| self.own_partition(), |named| named.name.clone());
+    fn resolve_partition(&self, requested: &RequestedTenancy) -> Result<Str, HttpError> {
+        let named = requested.partition.as_ref();
+        let name = named.map_or_else(|| self.agent_partition(), |named| named.name.clone());
         if self.agent.cluster().has_partition(&name) {
             return Ok(name);
         }
         if let Some(named) = named.filter(|_| &*name == ALL_PARTITIONS) {
             let problem = "\"*\" stands for all partitions; this needs the name of one";
-            return Err(named.place.invalid(problem));
+            return Err(named.source.invalid(problem));
         }
-        let name = model::shown(&name);
+        let name = model::sanitize_name(&name);
         let problem = format!(
             "partition \"{name}\" does not exist; create it with: consul partition create -name {name}"
         );
         Err(match named {
-            Some(named) => named.place.invalid(&problem),
-            None => Failure::bad_request(format!("this agent's own {problem}")),
+            Some(named) => named.source.invalid(&problem),
+            None => HttpError::bad_request(format!("this agent's own {problem}")),
         })
     }
 
-    fn tenancy_of(&self, asked: &Asked, reach: Reach) -> Result<Tenancy, Failure> {
-        let partition = self.partition_of(asked)?;
-        let Some(Named { name: namespace, place }) = asked.namespace.clone() else {
+    fn resolve_tenancy(
+        &self,
+        requested: &RequestedTenancy,
+        range: NamespaceRange,
+    ) -> Result<Tenancy, HttpError> {
+        let partition = self.resolve_partition(requested)?;
+        let Some(SourcedName { name: namespace, source }) = requested.namespace.clone() else {
             return Ok(Tenancy { partition, namespace: default_name() });
         };
         let tenancy = Tenancy { partition, namespace };
         let Tenancy { partition, namespace } = &tenancy;
         if &**namespace == ALL_NAMESPACES {
-            if reach == Reach::Any {
+            if range == NamespaceRange::Any {
                 return Ok(tenancy);
             }
             return Err(
-                place.invalid("\"*\" stands for all namespaces; this needs the name of one")
+                source.invalid("\"*\" stands for all namespaces; this needs the name of one")
             );
         }
         // A peer's namespace need not exist locally. Writes always go to local data, even with
         // `?peer=`.
-        let of_peer = self.is_read && !self.peer.is_empty();
-        if of_peer || self.agent.cluster().has_namespace(&tenancy) {
+        let is_peer_read = self.is_read && !self.peer.is_empty();
+        if is_peer_read || self.agent.cluster().has_namespace(&tenancy) {
             return Ok(tenancy);
         }
-        let elsewhere = match model::Partition::is_builtin(partition) {
+        let partition_flag = match model::Partition::is_builtin(partition) {
             true => String::new(),
             false => format!(" -partition {partition}"),
         };
-        let namespace = model::shown(namespace);
-        Err(place.invalid(&format!(
-            "namespace \"{namespace}\" does not exist in partition {partition:?}; create it with: consul namespace create -name {namespace}{elsewhere}"
+        let namespace = model::sanitize_name(namespace);
+        Err(source.invalid(&format!(
+            "namespace \"{namespace}\" does not exist in partition {partition:?}; create it with: consul namespace create -name {namespace}{partition_flag}"
         )))
     }
 }

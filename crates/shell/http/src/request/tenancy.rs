@@ -4,29 +4,30 @@
 use http::HeaderMap;
 use model::Str;
 
-use crate::{error::Failure, uri::query::Params};
+use crate::{error::HttpError, uri::query::Params};
 
 /// The names by which a request refers to one tenancy level (partition or namespace).
 struct Level {
     /// The name used in error messages.
-    noun: &'static str,
+    label: &'static str,
     parameter: &'static str,
     header: &'static str,
 }
 
 const PARTITION: Level =
-    Level { noun: "partition", parameter: "partition", header: "X-Consul-Partition" };
-const NAMESPACE: Level = Level { noun: "namespace", parameter: "ns", header: "X-Consul-Namespace" };
+    Level { label: "partition", parameter: "partition", header: "X-Consul-Partition" };
+const NAMESPACE: Level =
+    Level { label: "namespace", parameter: "ns", header: "X-Consul-Namespace" };
 
 /// The query parameter, header or body field that a name came from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Place {
+pub(crate) enum NameSource {
     Query(&'static str),
     Header(&'static str),
     Body(&'static str),
 }
 
-impl Place {
+impl NameSource {
     const fn parts(self) -> (&'static str, &'static str) {
         match self {
             Self::Query(name) => ("query parameter", name),
@@ -36,56 +37,56 @@ impl Place {
     }
 
     /// Returns a 400 error that names this source.
-    pub(crate) fn invalid(self, problem: &str) -> Failure {
+    pub(crate) fn invalid(self, problem: &str) -> HttpError {
         let (kind, name) = self.parts();
-        Failure::bad_request(format!("Invalid {kind}: {name:?} - {problem}"))
+        HttpError::bad_request(format!("Invalid {kind}: {name:?} - {problem}"))
     }
 }
 
 /// A lowercased partition or namespace name, with its source.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Named {
+pub(crate) struct SourcedName {
     pub(crate) name: Str,
-    pub(crate) place: Place,
+    pub(crate) source: NameSource,
 }
 
 /// The tenancy given explicitly in a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Asked {
-    pub(crate) partition: Option<Named>,
-    pub(crate) namespace: Option<Named>,
+pub(crate) struct RequestedTenancy {
+    pub(crate) partition: Option<SourcedName>,
+    pub(crate) namespace: Option<SourcedName>,
 }
 
 /// The partition and namespace in a body, as (key, value) pairs. The value is empty if the key is
 /// absent.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct InBody<'b> {
+pub(crate) struct BodyTenancy<'b> {
     pub(crate) partition: (&'static str, &'b str),
     pub(crate) namespace: (&'static str, &'b str),
 }
 
-impl<'b> InBody<'b> {
+impl<'b> BodyTenancy<'b> {
     /// Uses the keys `Partition` and `Namespace`, as most bodies do.
     pub(crate) const fn new(partition: &'b str, namespace: &'b str) -> Self {
         Self { partition: ("Partition", partition), namespace: ("Namespace", namespace) }
     }
 }
 
-impl Asked {
+impl RequestedTenancy {
     /// Parses the tenancy from the query string and headers.
     ///
     /// # Errors
     /// Fails if they conflict.
-    pub(crate) fn of(params: &Params, headers: &HeaderMap) -> Result<Self, Failure> {
+    pub(crate) fn parse(params: &Params, headers: &HeaderMap) -> Result<Self, HttpError> {
         let named = |level: Level| {
             let in_query =
-                params.all(level.parameter).map(|name| (Place::Query(level.parameter), name));
+                params.all(level.parameter).map(|name| (NameSource::Query(level.parameter), name));
             let header =
                 headers.get(level.header).map(|value| String::from_utf8_lossy(value.as_bytes()));
-            let in_header = header.iter().map(|name| (Place::Header(level.header), &**name));
-            in_query
-                .chain(in_header)
-                .try_fold(None, |known, (place, name)| agreed(&level, known, place, name))
+            let in_header = header.iter().map(|name| (NameSource::Header(level.header), &**name));
+            in_query.chain(in_header).try_fold(None, |previous, (source, name)| {
+                merge_name(&level, previous, source, name)
+            })
         };
         Ok(Self { partition: named(PARTITION)?, namespace: named(NAMESPACE)? })
     }
@@ -94,23 +95,34 @@ impl Asked {
     ///
     /// # Errors
     /// Fails if the body names a different partition or namespace.
-    pub(crate) fn and(&self, body: InBody<'_>) -> Result<Self, Failure> {
+    pub(crate) fn merge_body(&self, body: BodyTenancy<'_>) -> Result<Self, HttpError> {
         let Self { partition, namespace } = self.clone();
         let ((partition_key, partition_name), (namespace_key, namespace_name)) =
             (body.partition, body.namespace);
         Ok(Self {
-            partition: agreed(&PARTITION, partition, Place::Body(partition_key), partition_name)?,
-            namespace: agreed(&NAMESPACE, namespace, Place::Body(namespace_key), namespace_name)?,
+            partition: merge_name(
+                &PARTITION,
+                partition,
+                NameSource::Body(partition_key),
+                partition_name,
+            )?,
+            namespace: merge_name(
+                &NAMESPACE,
+                namespace,
+                NameSource::Body(namespace_key),
+                namespace_name,
+            )?,
         })
     }
 }
 
-impl Asked {
+impl RequestedTenancy {
     /// Overrides the partition and namespace with the non-empty parts of a qualified name.
-    pub(crate) fn or_parts(&self, [partition, namespace]: [(Place, &str); 2]) -> Self {
-        let named = |(place, name): (Place, &str), rest: &Option<Named>| match name {
-            "" => rest.clone(),
-            name => Some(Named { name: name.to_lowercase().into(), place }),
+    pub(crate) fn override_with(&self, [partition, namespace]: [(NameSource, &str); 2]) -> Self {
+        let named = |(source, name): (NameSource, &str), fallback: &Option<SourcedName>| match name
+        {
+            "" => fallback.clone(),
+            name => Some(SourcedName { name: name.to_lowercase().into(), source }),
         };
         Self {
             partition: named(partition, &self.partition),
@@ -120,24 +132,24 @@ impl Asked {
 }
 
 /// Merges a name into the one seen so far, and fails if they differ. An empty name is ignored.
-fn agreed(
+fn merge_name(
     level: &Level,
-    known: Option<Named>,
-    place: Place,
+    previous: Option<SourcedName>,
+    source: NameSource,
     name: &str,
-) -> Result<Option<Named>, Failure> {
+) -> Result<Option<SourcedName>, HttpError> {
     if name.is_empty() {
-        return Ok(known);
+        return Ok(previous);
     }
     let name = name.to_lowercase();
-    match known {
-        None => Ok(Some(Named { name: name.into(), place })),
-        Some(known) if *known.name == *name => Ok(Some(known)),
-        Some(known) => {
-            let (noun, (kind, key)) = (level.noun, known.place.parts());
-            Err(place.invalid(&format!(
-                "{noun} {name:?} differs from {noun} {:?} of the {kind} {key:?}; name one",
-                &*known.name,
+    match previous {
+        None => Ok(Some(SourcedName { name: name.into(), source })),
+        Some(previous) if *previous.name == *name => Ok(Some(previous)),
+        Some(previous) => {
+            let (label, (kind, key)) = (level.label, previous.source.parts());
+            Err(source.invalid(&format!(
+                "{label} {name:?} differs from {label} {:?} of the {kind} {key:?}; name one",
+                &*previous.name,
             )))
         }
     }
@@ -149,43 +161,46 @@ mod tests {
 
     use super::*;
 
-    fn asked(query: &str, headers: &[(&'static str, &'static str)]) -> Result<Asked, String> {
+    fn requested(
+        query: &str,
+        headers: &[(&'static str, &'static str)],
+    ) -> Result<RequestedTenancy, String> {
         let headers = headers
             .iter()
             .map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap()))
             .collect();
-        let asked = Asked::of(&Params::parse(query).unwrap(), &headers);
-        asked.map_err(|failure| {
+        let requested = RequestedTenancy::parse(&Params::parse(query).unwrap(), &headers);
+        requested.map_err(|failure| {
             assert_eq!(failure.status, StatusCode::BAD_REQUEST);
             failure.text
         })
     }
 
-    fn names(asked: &Asked) -> [String; 2] {
-        [&asked.partition, &asked.namespace]
+    fn names(requested: &RequestedTenancy) -> [String; 2] {
+        [&requested.partition, &requested.namespace]
             .map(|named| named.as_ref().map(|named| named.name.to_string()).unwrap_or_default())
     }
 
     #[test]
     fn lowercases_names_and_ignores_empty_ones() {
-        let found = asked("ns=&partition=Team&partition=team", &[("x-consul-namespace", "A")]);
+        let found = requested("ns=&partition=Team&partition=team", &[("x-consul-namespace", "A")]);
         assert_eq!(names(&found.unwrap()), ["team", "a"]);
-        assert_eq!(names(&asked("", &[]).unwrap()), ["", ""]);
+        assert_eq!(names(&requested("", &[]).unwrap()), ["", ""]);
     }
 
     #[test]
     fn conflict_error_names_both_sources() {
         assert_eq!(
-            asked("partition=a", &[("x-consul-partition", "b")]).unwrap_err(),
+            requested("partition=a", &[("x-consul-partition", "b")]).unwrap_err(),
             r#"Invalid header: "X-Consul-Partition" - partition "b" differs from partition "a" of the query parameter "partition"; name one"#
         );
-        assert!(asked("ns=default&ns=b", &[]).unwrap_err().contains("\"b\" differs"));
-        let query = asked("ns=a", &[]).unwrap();
-        let refused = query.and(InBody::new("", "b")).unwrap_err();
+        assert!(requested("ns=default&ns=b", &[]).unwrap_err().contains("\"b\" differs"));
+        let query = requested("ns=a", &[]).unwrap();
+        let error = query.merge_body(BodyTenancy::new("", "b")).unwrap_err();
         assert_eq!(
-            refused.text,
+            error.text,
             r#"Invalid body: "Namespace" - namespace "b" differs from namespace "a" of the query parameter "ns"; name one"#
         );
-        assert_eq!(names(&query.and(InBody::new("x", "A")).unwrap()), ["x", "a"]);
+        assert_eq!(names(&query.merge_body(BodyTenancy::new("x", "A")).unwrap()), ["x", "a"]);
     }
 }

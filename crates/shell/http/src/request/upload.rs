@@ -8,7 +8,7 @@ use http_body_util::{BodyExt, combinators::UnsyncBoxBody};
 use hyper::body::Body;
 use parking_lot::Mutex;
 
-use crate::{error::Failure, request::body};
+use crate::{error::HttpError, request::body};
 
 /// Maximum time between two chunks.
 const STALL_TIMEOUT: Duration = Duration::from_secs(120);
@@ -30,18 +30,18 @@ impl Upload {
     }
 
     /// Returns the remaining bytes according to `Content-Length`, or 0 without that header.
-    pub(crate) fn announced_size(&mut self) -> u64 {
+    pub(crate) fn declared_size(&mut self) -> u64 {
         self.body().size_hint().lower()
     }
 
     /// Returns the next chunk, or `None` at the end of the body.
-    pub(crate) async fn next_chunk(&mut self) -> Result<Option<Bytes>, Failure> {
+    pub(crate) async fn next_chunk(&mut self) -> Result<Option<Bytes>, HttpError> {
         let Ok(frame) = tokio::time::timeout(STALL_TIMEOUT, self.body().frame()).await else {
             let text = format!("the request's body stalled for {} s", STALL_TIMEOUT.as_secs());
-            return Err(Failure::new(StatusCode::REQUEST_TIMEOUT, text));
+            return Err(HttpError::new(StatusCode::REQUEST_TIMEOUT, text));
         };
         let frame = frame.transpose().map_err(|error| {
-            Failure::bad_request(format!("the request's body did not arrive whole: {error}"))
+            HttpError::bad_request(format!("the request's body did not arrive whole: {error}"))
         })?;
         // Trailers have no data.
         Ok(frame.map(|frame| frame.into_data().unwrap_or_default()))

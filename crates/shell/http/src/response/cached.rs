@@ -11,13 +11,13 @@ use std::{
 use parking_lot::Mutex;
 
 /// Time for which a query is remembered after its last use.
-const KEPT: Duration = Duration::from_secs(3 * 24 * 3600);
+const TTL: Duration = Duration::from_secs(3 * 24 * 3600);
 /// Maximum number of remembered queries.
-const MOST: usize = 4096;
+const MAX_ENTRIES: usize = 4096;
 
 /// The cache status reported in `X-Cache`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Cached {
+pub(crate) enum CacheStatus {
     /// The query was not seen recently.
     Miss,
     /// The query was seen before; the result may lag the leader by this many seconds.
@@ -26,27 +26,27 @@ pub(crate) enum Cached {
 
 /// Hashes of recent `?cached` queries, with the time of their last use.
 #[derive(Debug, Default)]
-pub(crate) struct Questions {
-    asked: Mutex<BTreeMap<u64, Instant>>,
+pub(crate) struct CachedQueries {
+    last_used: Mutex<BTreeMap<u64, Instant>>,
     hasher: RandomState,
 }
 
-impl Questions {
+impl CachedQueries {
     /// Records a query, and returns `true` if it was seen recently.
-    pub(crate) fn ask(&self, question: impl Hash, now: Instant) -> bool {
-        let mut asked = self.asked.lock();
-        let key = self.hasher.hash_one(question);
-        let known = asked.insert(key, now).is_some_and(|last| now.duration_since(last) < KEPT);
-        if asked.len() > MOST {
-            let oldest = asked.iter().min_by_key(|(_, last)| **last).map(|(key, _)| *key);
-            oldest.and_then(|key| asked.remove(&key));
+    pub(crate) fn record(&self, query: impl Hash, now: Instant) -> bool {
+        let mut last_used = self.last_used.lock();
+        let key = self.hasher.hash_one(query);
+        let is_hit = last_used.insert(key, now).is_some_and(|last| now.duration_since(last) < TTL);
+        if last_used.len() > MAX_ENTRIES {
+            let oldest = last_used.iter().min_by_key(|(_, last)| **last).map(|(key, _)| *key);
+            oldest.and_then(|key| last_used.remove(&key));
         }
-        known
+        is_hit
     }
 
     /// Records a query whose result is always local, and returns its cache status.
-    pub(crate) fn lookup(&self, question: impl Hash) -> Cached {
-        if self.ask(question, Instant::now()) { Cached::Hit(0) } else { Cached::Miss }
+    pub(crate) fn lookup(&self, query: impl Hash) -> CacheStatus {
+        if self.record(query, Instant::now()) { CacheStatus::Hit(0) } else { CacheStatus::Miss }
     }
 }
 
@@ -56,23 +56,25 @@ mod tests {
 
     #[test]
     fn repeated_query_is_hit_until_ttl() {
-        let (questions, now) = (Questions::default(), Instant::now());
-        assert!(!questions.ask("a", now) && !questions.ask("b", now));
-        let later = now + KEPT / 2;
-        assert!(questions.ask("a", later));
-        let end = now + KEPT;
-        assert!(questions.ask("a", end) && !questions.ask("b", end));
-        assert_eq!(questions.lookup("c"), Cached::Miss);
-        assert_eq!(questions.lookup("c"), Cached::Hit(0));
+        let (queries, now) = (CachedQueries::default(), Instant::now());
+        assert!(!queries.record("a", now) && !queries.record("b", now));
+        let later = now + TTL / 2;
+        assert!(queries.record("a", later));
+        let end = now + TTL;
+        assert!(queries.record("a", end) && !queries.record("b", end));
+        assert_eq!(queries.lookup("c"), CacheStatus::Miss);
+        assert_eq!(queries.lookup("c"), CacheStatus::Hit(0));
     }
 
     #[test]
     fn evicts_least_recently_used() {
-        let (questions, start) = (Questions::default(), Instant::now());
+        let (queries, start) = (CachedQueries::default(), Instant::now());
         let at = |number: usize| start + Duration::from_millis(number as u64);
-        for number in 0..=MOST {
-            assert!(!questions.ask(number, at(number)));
+        for number in 0..=MAX_ENTRIES {
+            assert!(!queries.record(number, at(number)));
         }
-        assert!(questions.ask(1_usize, at(MOST)) && !questions.ask(0_usize, at(MOST)));
+        assert!(
+            queries.record(1_usize, at(MAX_ENTRIES)) && !queries.record(0_usize, at(MAX_ENTRIES))
+        );
     }
 }

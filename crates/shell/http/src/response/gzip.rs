@@ -9,25 +9,25 @@ use http::{
     header::{ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_TYPE},
 };
 
-use crate::response::reply::{ARCHIVE, Kept, PROFILE, Reply};
+use crate::response::reply::{ARCHIVE, CachedBody, PROFILE, Reply};
 
 /// Minimum body size for compression, in bytes. Smaller bodies fit in one packet anyway.
 const THRESHOLD: usize = 1400;
 /// Compression levels (1 to 9) for bodies shared by many readers, and for single-use bodies.
-const FOR_MANY: u32 = 6;
-const FOR_ONE: u32 = 4;
+const SHARED_LEVEL: u32 = 6;
+const SINGLE_USE_LEVEL: u32 = 4;
 
 /// Returns `true` if `Accept-Encoding` allows gzip.
 pub(crate) fn is_accepted(headers: &HeaderMap) -> bool {
     let values = headers.get_all(ACCEPT_ENCODING).iter().filter_map(|value| value.to_str().ok());
     values.flat_map(|value| value.split(',')).any(|coding| {
         let (name, quality) = coding.split_once(';').unwrap_or((coding, ""));
-        let refused = quality
+        let is_disallowed = quality
             .trim()
             .strip_prefix("q=")
             .and_then(|quality| quality.trim().parse::<f32>().ok())
             .is_some_and(|quality| quality <= 0.0);
-        name.trim().eq_ignore_ascii_case("gzip") && !refused
+        name.trim().eq_ignore_ascii_case("gzip") && !is_disallowed
     })
 }
 
@@ -40,20 +40,20 @@ pub(crate) fn compress(reply: &mut Reply) {
     {
         return;
     }
-    let packed = match &reply.kept {
-        Some(Kept { encodings, form }) => {
-            encodings.get_or_insert(&format!("gzip {form}"), || packed(&reply.body, FOR_MANY))
+    let compressed = match &reply.cached {
+        Some(CachedBody { encodings, key }) => {
+            encodings.get_or_insert(&format!("gzip {key}"), || gzip(&reply.body, SHARED_LEVEL))
         }
-        None => packed(&reply.body, FOR_ONE).map(Bytes::from),
+        None => gzip(&reply.body, SINGLE_USE_LEVEL).map(Bytes::from),
     };
     // Writing to memory cannot fail; if it does, send the body uncompressed.
-    if let Ok(packed) = packed {
-        reply.body = packed;
+    if let Ok(compressed) = compressed {
+        reply.body = compressed;
         reply.headers.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
     }
 }
 
-fn packed(body: &[u8], level: u32) -> io::Result<Vec<u8>> {
+fn gzip(body: &[u8], level: u32) -> io::Result<Vec<u8>> {
     let capacity = body.len() / 4;
     let mut encoder = GzEncoder::new(Vec::with_capacity(capacity), Compression::new(level));
     encoder.write_all(body)?;

@@ -6,7 +6,7 @@ use syntax::gojson::escape_html;
 
 const INDENT: &[u8] = b"    ";
 /// Initial buffer capacity, in bytes; enough for most single-object responses.
-const USUAL_BYTES: usize = 512;
+const INITIAL_CAPACITY: usize = 512;
 
 /// The whitespace style of a JSON response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,7 +20,7 @@ pub(crate) enum Layout {
 }
 
 impl Layout {
-    pub(crate) const fn of(pretty: bool, dev: bool) -> Self {
+    pub(crate) const fn new(pretty: bool, dev: bool) -> Self {
         match (pretty, dev) {
             (true, _) => Self::Pretty,
             (false, true) => Self::Indented,
@@ -37,7 +37,7 @@ pub(crate) fn to_bytes<T: Serialize + ?Sized>(
     value: &T,
     layout: Layout,
 ) -> Result<Vec<u8>, serde_json::Error> {
-    let mut bytes = Vec::with_capacity(USUAL_BYTES);
+    let mut bytes = Vec::with_capacity(INITIAL_CAPACITY);
     if layout == Layout::Compact {
         serde_json::to_writer(&mut bytes, value)?;
         return Ok(escape_html(bytes));
@@ -72,10 +72,10 @@ mod tests {
     #[test]
     fn layouts_match_consul() {
         let value = json!({"a": [1], "b": {}, "c": []});
-        assert_eq!(text(&value, Layout::of(false, false)), r#"{"a":[1],"b":{},"c":[]}"#);
+        assert_eq!(text(&value, Layout::new(false, false)), r#"{"a":[1],"b":{},"c":[]}"#);
         let indented = "{\n    \"a\": [\n        1\n    ],\n    \"b\": {},\n    \"c\": []\n}";
-        assert_eq!(text(&value, Layout::of(false, true)), indented);
-        assert_eq!(text(&value, Layout::of(true, false)), format!("{indented}\n"));
+        assert_eq!(text(&value, Layout::new(false, true)), indented);
+        assert_eq!(text(&value, Layout::new(true, false)), format!("{indented}\n"));
     }
 
     #[test]
@@ -89,10 +89,10 @@ mod tests {
         fn escaping_round_trips(string in "[<>&a\u{2027}-\u{2030}\\\\\"]{0,20}") {
             let value = json!([string]);
             for layout in [Layout::Compact, Layout::Indented, Layout::Pretty] {
-                let printed = text(&value, layout);
+                let serialized = text(&value, layout);
                 let special = ['<', '>', '&', '\u{2028}', '\u{2029}'];
-                prop_assert!(!printed.contains(special), "{}", printed);
-                prop_assert_eq!(&serde_json::from_str::<Value>(&printed).unwrap(), &value);
+                prop_assert!(!serialized.contains(special), "{}", serialized);
+                prop_assert_eq!(&serde_json::from_str::<Value>(&serialized).unwrap(), &value);
             }
         }
     }

@@ -4,14 +4,15 @@ use http::{HeaderMap, HeaderName, HeaderValue, header::AGE};
 use model::Timestamp;
 use server::{Consistency, QueryResult};
 
-use crate::response::cached::Cached;
+use crate::response::cached::CacheStatus;
 
 const INDEX: HeaderName = HeaderName::from_static("x-consul-index");
 const KNOWN_LEADER: HeaderName = HeaderName::from_static("x-consul-knownleader");
 const LAST_CONTACT: HeaderName = HeaderName::from_static("x-consul-lastcontact");
 const CONSISTENCY: HeaderName = HeaderName::from_static("x-consul-effective-consistency");
 const BACKEND: HeaderName = HeaderName::from_static("x-consul-query-backend");
-pub(crate) const CUT: HeaderName = HeaderName::from_static("x-consul-results-filtered-by-acls");
+pub(crate) const FILTERED_BY_ACLS: HeaderName =
+    HeaderName::from_static("x-consul-results-filtered-by-acls");
 const CACHE: HeaderName = HeaderName::from_static("x-cache");
 
 /// The metadata of one query result.
@@ -29,28 +30,28 @@ pub(crate) struct Meta {
     /// `leader`, `stale` or `consistent`; set only by endpoints that support consistency modes.
     pub(crate) consistency: Option<&'static str>,
     /// Set if ACLs removed rows from the result.
-    pub(crate) is_cut: bool,
+    pub(crate) filtered_by_acls: bool,
     /// The cache status; set only by endpoints that support `?cached`.
-    pub(crate) cached: Option<Cached>,
+    pub(crate) cached: Option<CacheStatus>,
 }
 
 impl Meta {
     /// Extracts the metadata of a query result.
-    pub(crate) fn of<T>(answer: &QueryResult<T>) -> Self {
+    pub(crate) fn from_result<T>(result: &QueryResult<T>) -> Self {
         Self {
-            index: answer.index.max(1),
-            known_leader: answer.known_leader,
-            last_contact: answer.last_contact.as_millis(),
-            at: answer.at,
-            now: answer.now,
-            is_cut: answer.filtered_by_acls,
+            index: result.index.max(1),
+            known_leader: result.known_leader,
+            last_contact: result.last_contact.as_millis(),
+            at: result.at,
+            now: result.now,
+            filtered_by_acls: result.filtered_by_acls,
             consistency: None,
             cached: None,
         }
     }
 
     /// Sets the effective consistency mode.
-    pub(crate) const fn made(mut self, consistency: Consistency) -> Self {
+    pub(crate) const fn with_consistency(mut self, consistency: Consistency) -> Self {
         self.consistency = Some(match consistency {
             Consistency::Default => "leader",
             Consistency::Stale => "stale",
@@ -60,17 +61,17 @@ impl Meta {
     }
 
     pub(crate) fn write(&self, headers: &mut HeaderMap) {
-        let known = if self.known_leader { "true" } else { "false" };
+        let known_leader = if self.known_leader { "true" } else { "false" };
         headers.insert(INDEX, HeaderValue::from(self.index));
-        headers.insert(KNOWN_LEADER, HeaderValue::from_static(known));
+        headers.insert(KNOWN_LEADER, HeaderValue::from_static(known_leader));
         let last_contact = u64::try_from(self.last_contact).unwrap_or(u64::MAX);
         headers.insert(LAST_CONTACT, HeaderValue::from(last_contact));
         headers.insert(BACKEND, HeaderValue::from_static("blocking-query"));
         if let Some(consistency) = self.consistency {
             headers.insert(CONSISTENCY, HeaderValue::from_static(consistency));
         }
-        if self.is_cut {
-            headers.insert(CUT, HeaderValue::from_static("true"));
+        if self.filtered_by_acls {
+            headers.insert(FILTERED_BY_ACLS, HeaderValue::from_static("true"));
         }
         if let Some(cached) = self.cached {
             write_cached(cached, headers);
@@ -79,12 +80,12 @@ impl Meta {
 }
 
 /// Writes the `X-Cache` and `Age` headers.
-pub(crate) fn write_cached(cached: Cached, headers: &mut HeaderMap) {
+pub(crate) fn write_cached(cached: CacheStatus, headers: &mut HeaderMap) {
     match cached {
-        Cached::Miss => {
+        CacheStatus::Miss => {
             headers.insert(CACHE, HeaderValue::from_static("MISS"));
         }
-        Cached::Hit(age) => {
+        CacheStatus::Hit(age) => {
             headers.insert(CACHE, HeaderValue::from_static("HIT"));
             headers.insert(AGE, HeaderValue::from(age));
         }
@@ -103,13 +104,13 @@ mod tests {
             last_contact: 0,
             at,
             now: at,
-            is_cut: false,
+            filtered_by_acls: false,
             consistency: None,
             cached: None,
         }
     }
 
-    fn printed(meta: &Meta) -> Vec<String> {
+    fn header_lines(meta: &Meta) -> Vec<String> {
         let mut headers = HeaderMap::new();
         meta.write(&mut headers);
         let mut lines: Vec<_> = headers
@@ -123,7 +124,7 @@ mod tests {
     #[test]
     fn headers_match_golden() {
         assert_eq!(
-            printed(&meta()),
+            header_lines(&meta()),
             [
                 "x-consul-index: 7",
                 "x-consul-knownleader: true",
@@ -131,9 +132,9 @@ mod tests {
                 "x-consul-query-backend: blocking-query",
             ]
         );
-        let made = printed(&meta().made(Consistency::Default));
+        let made = header_lines(&meta().with_consistency(Consistency::Default));
         assert_eq!(made[0], "x-consul-effective-consistency: leader");
-        let hit = printed(&Meta { cached: Some(Cached::Hit(2)), ..meta() });
+        let hit = header_lines(&Meta { cached: Some(CacheStatus::Hit(2)), ..meta() });
         assert_eq!((&*hit[0], &*hit[1]), ("age: 2", "x-cache: HIT"));
     }
 }

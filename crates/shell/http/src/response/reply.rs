@@ -9,11 +9,11 @@ use serde::Serialize;
 use server::{Encodings, Identity};
 
 use crate::{
-    error::Failure,
+    error::HttpError,
     response::{
-        cached::Cached,
+        cached::CacheStatus,
         json::{self, Layout},
-        meta::{CUT, Meta, write_cached},
+        meta::{FILTERED_BY_ACLS, Meta, write_cached},
     },
 };
 
@@ -24,11 +24,11 @@ pub(crate) const ARCHIVE: &str = "application/x-gzip";
 /// Content type of profiles, which are already compressed.
 pub(crate) const PROFILE: &str = "application/octet-stream";
 /// Content type of error messages and other human-readable text.
-const ERROR_TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
+const UTF8_TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
 /// The warning header, which may be repeated.
 const WARNING: HeaderName = HeaderName::from_static("x-consul-warning");
 /// Initial capacity of the header map.
-const HEADERS: usize = 12;
+const HEADER_CAPACITY: usize = 12;
 /// Headers that stop browsers from rendering untrusted content as a page.
 const NO_SNIFF: [(HeaderName, &str); 2] = [
     (HeaderName::from_static("x-content-type-options"), "nosniff"),
@@ -54,52 +54,52 @@ pub(crate) struct Reply {
     /// Like `stream`, but fallible.
     pub(crate) download: Option<Download>,
     /// The cache entry that holds `body`, if any.
-    pub(crate) kept: Option<Kept>,
+    pub(crate) cached: Option<CachedBody>,
 }
 
 /// The cache location of a body shared between identical requests.
 #[derive(Debug)]
-pub(crate) struct Kept {
+pub(crate) struct CachedBody {
     /// The encodings of the result that the body was serialized from.
     pub(crate) encodings: Encodings,
     /// The body's key in `encodings`.
-    pub(crate) form: String,
+    pub(crate) key: String,
 }
 
 /// Serializes a value as a response body.
-pub(crate) fn printed<T: Serialize + ?Sized>(
+pub(crate) fn serialize<T: Serialize + ?Sized>(
     value: &T,
     layout: Layout,
-) -> Result<Vec<u8>, Failure> {
+) -> Result<Vec<u8>, HttpError> {
     json::to_bytes(value, layout)
-        .map_err(|error| Failure::internal(format!("cannot serialize the response: {error}")))
+        .map_err(|error| HttpError::internal(format!("cannot serialize the response: {error}")))
 }
 
 impl Reply {
     fn new(status: StatusCode, body: impl Into<Bytes>) -> Self {
         Self {
             status,
-            headers: HeaderMap::with_capacity(HEADERS),
+            headers: HeaderMap::with_capacity(HEADER_CAPACITY),
             body: body.into(),
             stream: None,
             download: None,
-            kept: None,
+            cached: None,
         }
     }
 
     /// Returns 200 with already serialized JSON.
     pub(crate) fn encoded(body: Bytes) -> Self {
-        Self::new(StatusCode::OK, body).typed(JSON)
+        Self::new(StatusCode::OK, body).with_content_type(JSON)
     }
 
     /// Returns 200 with JSON that is cached with its query result.
-    pub(crate) fn kept(body: Bytes, encodings: Encodings, form: String) -> Self {
-        Self { kept: Some(Kept { encodings, form }), ..Self::encoded(body) }
+    pub(crate) fn cached(body: Bytes, encodings: Encodings, key: String) -> Self {
+        Self { cached: Some(CachedBody { encodings, key }), ..Self::encoded(body) }
     }
 
     /// Returns 200 with an empty body. The content type is still JSON, as in Consul.
-    pub(crate) fn done() -> Self {
-        Self::new(StatusCode::OK, Bytes::new()).typed(JSON)
+    pub(crate) fn empty_ok() -> Self {
+        Self::new(StatusCode::OK, Bytes::new()).with_content_type(JSON)
     }
 
     /// Returns a response with no body and no content type.
@@ -108,18 +108,18 @@ impl Reply {
     }
 
     /// Returns a 307 redirect, which unlike 301 preserves the method and body.
-    pub(crate) fn moved(location: &str) -> Self {
+    pub(crate) fn redirect(location: &str) -> Self {
         Self::bare(StatusCode::TEMPORARY_REDIRECT).with_header("location", location)
     }
 
     /// Returns 200 with human-readable text.
     pub(crate) fn text(text: impl Into<Bytes>) -> Self {
-        Self::new(StatusCode::OK, text).typed(ERROR_TEXT)
+        Self::new(StatusCode::OK, text).with_content_type(UTF8_TEXT)
     }
 
     /// Returns 200 with `text/plain` and no charset.
     pub(crate) fn plain(text: String) -> Self {
-        Self::new(StatusCode::OK, text).typed(HeaderValue::from_static("text/plain"))
+        Self::new(StatusCode::OK, text).with_content_type(HeaderValue::from_static("text/plain"))
     }
 
     /// Returns 200 with streamed text, such as the log.
@@ -128,42 +128,42 @@ impl Reply {
     }
 
     /// Returns 200 with the given content type.
-    pub(crate) fn of_type(content_type: &'static str, body: impl Into<Bytes>) -> Self {
-        Self::new(StatusCode::OK, body).typed(HeaderValue::from_static(content_type))
+    pub(crate) fn from_content(content_type: &'static str, body: impl Into<Bytes>) -> Self {
+        Self::new(StatusCode::OK, body).with_content_type(HeaderValue::from_static(content_type))
     }
 
     /// Relays another server's response. Its content is untrusted, so browsers are prevented from
     /// rendering it.
-    pub(crate) fn passed_on(status: StatusCode, headers: HeaderMap, stream: Stream) -> Self {
+    pub(crate) fn proxied(status: StatusCode, headers: HeaderMap, stream: Stream) -> Self {
         let reply = Self { headers, stream: Some(stream), ..Self::bare(status) };
-        reply.never_a_page()
+        reply.sandboxed()
     }
 
     /// Returns 200 with a stream of server-sent events.
     pub(crate) fn events(stream: Stream) -> Self {
-        Self { stream: Some(stream), ..Self::of_type("text/event-stream", Bytes::new()) }
+        Self { stream: Some(stream), ..Self::from_content("text/event-stream", Bytes::new()) }
     }
 
     /// Returns 200 in the Prometheus text format.
     pub(crate) fn prometheus(text: String) -> Self {
         let kind = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
-        Self::new(StatusCode::OK, text).typed(kind)
+        Self::new(StatusCode::OK, text).with_content_type(kind)
     }
 
     /// Returns 200 with PEM certificates.
     pub(crate) fn pem(text: String) -> Self {
         let pem = HeaderValue::from_static("application/pem-certificate-chain");
-        Self::new(StatusCode::OK, text).typed(pem)
+        Self::new(StatusCode::OK, text).with_content_type(pem)
     }
 
     /// Returns 200 with a raw KV value, which is untrusted content.
     pub(crate) fn raw(bytes: Vec<u8>) -> Self {
         Self::new(StatusCode::OK, bytes)
-            .typed(HeaderValue::from_static("text/plain"))
-            .never_a_page()
+            .with_content_type(HeaderValue::from_static("text/plain"))
+            .sandboxed()
     }
 
-    fn never_a_page(mut self) -> Self {
+    fn sandboxed(mut self) -> Self {
         for (name, value) in NO_SNIFF {
             self.headers.insert(name, HeaderValue::from_static(value));
         }
@@ -190,16 +190,20 @@ impl Reply {
     }
 
     /// Adds the cache status headers.
-    pub(crate) fn with_cached(mut self, cached: Cached) -> Self {
+    pub(crate) fn with_cached(mut self, cached: CacheStatus) -> Self {
         write_cached(cached, &mut self.headers);
         self
     }
 
     /// Adds `X-Consul-Results-Filtered-By-ACLs` if rows were filtered. Callers without a token
     /// never get it.
-    pub(crate) fn cut_for(mut self, identity: &Identity, is_cut: bool) -> Self {
-        if is_cut && identity.token().is_some() {
-            self.headers.insert(CUT, HeaderValue::from_static("true"));
+    pub(crate) fn with_acl_filter_header(
+        mut self,
+        identity: &Identity,
+        filtered_by_acls: bool,
+    ) -> Self {
+        if filtered_by_acls && identity.token().is_some() {
+            self.headers.insert(FILTERED_BY_ACLS, HeaderValue::from_static("true"));
         }
         self
     }
@@ -212,7 +216,7 @@ impl Reply {
         self
     }
 
-    fn typed(mut self, content_type: HeaderValue) -> Self {
+    fn with_content_type(mut self, content_type: HeaderValue) -> Self {
         self.headers.insert(CONTENT_TYPE, content_type);
         self
     }
@@ -230,9 +234,9 @@ impl Reply {
     }
 }
 
-impl From<Failure> for Reply {
-    fn from(failure: Failure) -> Self {
-        Self::new(failure.status, failure.text).typed(ERROR_TEXT)
+impl From<HttpError> for Reply {
+    fn from(failure: HttpError) -> Self {
+        Self::new(failure.status, failure.text).with_content_type(UTF8_TEXT)
     }
 }
 
@@ -245,14 +249,14 @@ mod tests {
         let kind = |reply: &Reply| {
             reply.headers.get(CONTENT_TYPE).map(|value| value.to_str().unwrap().to_owned())
         };
-        let json = Reply::encoded(printed(&[1], Layout::Compact).unwrap().into());
+        let json = Reply::encoded(serialize(&[1], Layout::Compact).unwrap().into());
         assert_eq!(
             (&json.body[..], kind(&json).unwrap()),
             (&b"[1]"[..], "application/json".into())
         );
-        assert_eq!(kind(&Reply::done()).unwrap(), "application/json");
+        assert_eq!(kind(&Reply::empty_ok()).unwrap(), "application/json");
         assert_eq!(kind(&Reply::bare(StatusCode::NOT_FOUND)), None);
-        let failure = Reply::from(Failure::not_found("gone"));
+        let failure = Reply::from(HttpError::not_found("gone"));
         assert_eq!((failure.status.as_u16(), &failure.body[..]), (404, &b"gone"[..]));
         assert_eq!(kind(&failure).unwrap(), "text/plain; charset=utf-8");
         let raw = Reply::raw(vec![1, 2]);
@@ -265,7 +269,7 @@ mod tests {
     #[test]
     fn omits_invalid_header_value() {
         assert!(
-            Reply::done()
+            Reply::empty_ok()
                 .with_header("x-consul-reason", "a\nb")
                 .headers
                 .get("x-consul-reason")

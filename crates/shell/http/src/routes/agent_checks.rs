@@ -5,104 +5,104 @@ use std::{collections::BTreeMap, sync::Arc};
 use agent::local::{LocalError, Source};
 use model::{
     Caller, CheckStatus, HealthCheck, Scope,
-    agent::{CheckDefinition, RowId},
+    agent::{CheckDefinition, ScopedId},
 };
 
 use crate::{
     call::Call,
-    error::Failure,
+    error::HttpError,
     filter::fields::HEALTH_CHECK,
-    request::{decode::UNDECODABLE, tenancy::InBody},
+    request::{decode::DECODE_FAILED, tenancy::BodyTenancy},
     response::reply::Reply,
-    routes::agent_services::shown_id,
+    routes::agent_services::listing_key,
 };
 
 /// `GET /v1/agent/checks`
-pub(super) async fn list(call: Call) -> Result<Reply, Failure> {
+pub(super) async fn list(call: Call) -> Result<Reply, HttpError> {
     let namespace = call.scope().local_namespace()?;
     let checks = call.api.agent().local().checks(&namespace);
-    let (identity, scope) = (call.identity()?, Scope::local(&call.scope().own_partition()));
-    let all = checks.len();
+    let (identity, scope) = (call.identity()?, Scope::local(&call.scope().agent_partition()));
+    let total = checks.len();
     // For a service check on the local node, `service:read` is sufficient.
-    let is_seen = |check: &Arc<HealthCheck>| match &*check.service_id {
+    let is_visible = |check: &Arc<HealthCheck>| match &*check.service_id {
         "" => identity.sees_node(&scope, &check.node),
         _ => identity.sees_service(&scope, &check.namespace, &check.service_name),
     };
-    let seen: Vec<Arc<HealthCheck>> = checks.into_values().filter(is_seen).collect();
-    let is_cut = seen.len() < all;
-    let checks = call.filtered(seen, HEALTH_CHECK).await?;
-    let id = |check: &HealthCheck| shown_id(&namespace, &check.namespace, &check.check_id);
+    let visible: Vec<Arc<HealthCheck>> = checks.into_values().filter(is_visible).collect();
+    let filtered_by_acls = visible.len() < total;
+    let checks = call.filtered(visible, HEALTH_CHECK).await?;
+    let id = |check: &HealthCheck| listing_key(&namespace, &check.namespace, &check.check_id);
     let by_id: BTreeMap<String, &Arc<HealthCheck>> =
         checks.iter().map(|check| (id(check), check)).collect();
-    Ok(call.json(&by_id)?.cut_for(&identity, is_cut))
+    Ok(call.json(&by_id)?.with_acl_filter_header(&identity, filtered_by_acls))
 }
 
 /// `PUT /v1/agent/check/register`
-pub(super) async fn register(call: Call) -> Result<Reply, Failure> {
-    let mut definition = call.decode(UNDECODABLE, CheckDefinition::read)?;
-    let place = InBody::new(&definition.partition, &definition.namespace);
-    definition.namespace = call.scope().local_namespace_with(&[place])?;
-    definition.partition = call.scope().own_partition();
+pub(super) async fn register(call: Call) -> Result<Reply, HttpError> {
+    let mut definition = call.decode(DECODE_FAILED, CheckDefinition::read)?;
+    let body_tenancy = BodyTenancy::new(&definition.partition, &definition.namespace);
+    definition.namespace = call.scope().local_namespace_with(&[body_tenancy])?;
+    definition.partition = call.scope().agent_partition();
     if let Caller::Client(Some(token)) = &call.caller
         && definition.token.expose().is_empty()
     {
         definition.token = token.clone();
     }
     let agent = call.api.agent();
-    agent.registration_acl().permit_new_check(&call.caller, &definition)?;
+    agent.registration_acl().authorize_new_check(&call.caller, &definition)?;
     agent.local().register_check(definition, Source::Api).await?;
     call.flush_local().await;
-    Ok(Reply::done())
+    Ok(Reply::empty_ok())
 }
 
 /// `PUT /v1/agent/check/deregister/ID`
-pub(super) async fn deregister(call: Call) -> Result<Reply, Failure> {
-    let id = permitted(&call)?;
+pub(super) async fn deregister(call: Call) -> Result<Reply, HttpError> {
+    let id = authorized_check_id(&call)?;
     call.api.agent().local().deregister_check(&id.namespace, &id.id).await?;
     call.flush_local().await;
-    Ok(Reply::done())
+    Ok(Reply::empty_ok())
 }
 
 /// `PUT /v1/agent/check/pass/ID?note=…`
-pub(super) async fn pass(call: Call) -> Result<Reply, Failure> {
+pub(super) async fn pass(call: Call) -> Result<Reply, HttpError> {
     let note = call.params.get("note").to_owned();
-    report(&call, CheckStatus::Passing, &note).await
+    update_ttl(&call, CheckStatus::Passing, &note).await
 }
 
 /// `PUT /v1/agent/check/warn/ID?note=…`
-pub(super) async fn warn(call: Call) -> Result<Reply, Failure> {
+pub(super) async fn warn(call: Call) -> Result<Reply, HttpError> {
     let note = call.params.get("note").to_owned();
-    report(&call, CheckStatus::Warning, &note).await
+    update_ttl(&call, CheckStatus::Warning, &note).await
 }
 
 /// `PUT /v1/agent/check/fail/ID?note=…`
-pub(super) async fn fail(call: Call) -> Result<Reply, Failure> {
+pub(super) async fn fail(call: Call) -> Result<Reply, HttpError> {
     let note = call.params.get("note").to_owned();
-    report(&call, CheckStatus::Critical, &note).await
+    update_ttl(&call, CheckStatus::Critical, &note).await
 }
 
 /// `PUT /v1/agent/check/update/ID` with status and output in the body.
-pub(super) async fn update(call: Call) -> Result<Reply, Failure> {
-    let (word, output) =
-        call.decode(UNDECODABLE, |fields| (fields.text("Status"), fields.text("Output")))?;
-    let status = CheckStatus::parse_settable(&word)
-        .ok_or_else(|| Failure::bad_request(format!("Invalid check status: '{word}'")))?;
-    report(&call, status, &output).await
+pub(super) async fn update(call: Call) -> Result<Reply, HttpError> {
+    let (status_name, output) =
+        call.decode(DECODE_FAILED, |fields| (fields.text("Status"), fields.text("Output")))?;
+    let status = CheckStatus::parse_settable(&status_name)
+        .ok_or_else(|| HttpError::bad_request(format!("Invalid check status: '{status_name}'")))?;
+    update_ttl(&call, status, &output).await
 }
 
 /// Returns the ID of the requested check, if the caller may modify it.
-fn permitted(call: &Call) -> Result<RowId, Failure> {
+fn authorized_check_id(call: &Call) -> Result<ScopedId, HttpError> {
     let (agent, namespace) = (call.api.agent(), call.scope().one_local_namespace()?);
-    let Some(check) = agent.local().check_called(&namespace, &call.rest) else {
-        return Err(LocalError::UnknownCheck(RowId::new(&namespace, &call.rest)).into());
+    let Some(check) = agent.local().find_check(&namespace, &call.path_suffix) else {
+        return Err(LocalError::UnknownCheck(ScopedId::new(&namespace, &call.path_suffix)).into());
     };
-    agent.registration_acl().permit_check(&call.caller, &check)?;
-    Ok(RowId::of_check(&check))
+    agent.registration_acl().authorize_check(&call.caller, &check)?;
+    Ok(ScopedId::from_check(&check))
 }
 
-async fn report(call: &Call, status: CheckStatus, output: &str) -> Result<Reply, Failure> {
-    let id = permitted(call)?;
+async fn update_ttl(call: &Call, status: CheckStatus, output: &str) -> Result<Reply, HttpError> {
+    let id = authorized_check_id(call)?;
     call.api.agent().local().update_ttl(&id.namespace, &id.id, status, output).await?;
     call.flush_local().await;
-    Ok(Reply::done())
+    Ok(Reply::empty_ok())
 }

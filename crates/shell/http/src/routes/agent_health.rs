@@ -1,53 +1,61 @@
 //! `/v1/agent/health/service/…`: service health as an HTTP status code, for load balancers.
 
-use agent::Act;
+use agent::AgentAction;
 use http::{StatusCode, header::ACCEPT};
 use model::{CheckStatus, Scope, agent::AgentServiceHealth, tenancy::ALL_NAMESPACES};
 use serde::Serialize;
 
 use crate::{
-    call::Call, error::Failure, response::reply::Reply, shape::unknown_health::UnknownHealth,
+    call::Call, error::HttpError, response::reply::Reply, shape::unknown_health::UnknownHealth,
 };
 
 /// `GET /v1/agent/health/service/id/ID`
-pub(super) async fn by_id(call: Call) -> Result<Reply, Failure> {
-    if call.rest.is_empty() {
-        return Err(Failure::internal("Missing serviceID"));
+pub(super) async fn by_id(call: Call) -> Result<Reply, HttpError> {
+    if call.path_suffix.is_empty() {
+        return Err(HttpError::internal("Missing serviceID"));
     }
     let namespace = call.scope().one_local_namespace()?;
-    match call.api.agent().local().status_by_id(&namespace, &call.rest) {
+    match call.api.agent().local().status_by_id(&namespace, &call.path_suffix) {
         Some(health) => {
-            call.permit(Act::SeeService(&namespace, &health.service.service))?;
-            answer(&call, health.aggregated_status, &health)
+            call.authorize(AgentAction::ReadService(&namespace, &health.service.service))?;
+            health_reply(&call, health.aggregated_status, &health)
         }
-        None => absent(&call, &format!("ServiceId {} not found", call.rest), &UnknownHealth::new()),
+        None => not_found(
+            &call,
+            &format!("ServiceId {} not found", call.path_suffix),
+            &UnknownHealth::new(),
+        ),
     }
 }
 
 /// `GET /v1/agent/health/service/name/NAME`: the status is that of the worst instance.
-pub(super) async fn by_name(call: Call) -> Result<Reply, Failure> {
-    if call.rest.is_empty() {
-        return Err(Failure::internal("Missing service Name"));
+pub(super) async fn by_name(call: Call) -> Result<Reply, HttpError> {
+    if call.path_suffix.is_empty() {
+        return Err(HttpError::internal("Missing service Name"));
     }
     let namespace = call.scope().local_namespace()?;
-    let mut all = call.api.agent().local().status_by_name(&namespace, &call.rest);
+    let mut instances = call.api.agent().local().status_by_name(&namespace, &call.path_suffix);
     if &*namespace == ALL_NAMESPACES {
-        let (identity, scope) = (call.identity()?, Scope::local(&call.scope().own_partition()));
-        all.retain(|health| {
+        let (identity, scope) = (call.identity()?, Scope::local(&call.scope().agent_partition()));
+        instances.retain(|health| {
             let service = &health.service;
             identity.sees_service(&scope, &service.namespace, &service.service)
         });
     } else {
-        call.permit(Act::SeeService(&namespace, &call.rest))?;
+        call.authorize(AgentAction::ReadService(&namespace, &call.path_suffix))?;
     }
     let none: [AgentServiceHealth; 0] = [];
-    match all.iter().map(|health| health.aggregated_status).max() {
-        Some(worst) => answer(&call, worst, &all),
-        None => absent(&call, &format!("ServiceName {} Not Found", call.rest), &none),
+    match instances.iter().map(|health| health.aggregated_status).max() {
+        Some(worst) => health_reply(&call, worst, &instances),
+        None => not_found(&call, &format!("ServiceName {} Not Found", call.path_suffix), &none),
     }
 }
 
-fn answer<T: Serialize>(call: &Call, status: CheckStatus, body: &T) -> Result<Reply, Failure> {
+fn health_reply<T: Serialize>(
+    call: &Call,
+    status: CheckStatus,
+    body: &T,
+) -> Result<Reply, HttpError> {
     let code = match status {
         CheckStatus::Passing => StatusCode::OK,
         CheckStatus::Warning => StatusCode::TOO_MANY_REQUESTS,
@@ -56,7 +64,11 @@ fn answer<T: Serialize>(call: &Call, status: CheckStatus, body: &T) -> Result<Re
     reply(call, code, status.as_str(), body)
 }
 
-fn absent<T: Serialize + ?Sized>(call: &Call, reason: &str, body: &T) -> Result<Reply, Failure> {
+fn not_found<T: Serialize + ?Sized>(
+    call: &Call,
+    reason: &str,
+    body: &T,
+) -> Result<Reply, HttpError> {
     reply(call, StatusCode::NOT_FOUND, reason, body)
 }
 
@@ -66,7 +78,7 @@ fn reply<T: Serialize + ?Sized>(
     code: StatusCode,
     reason: &str,
     body: &T,
-) -> Result<Reply, Failure> {
+) -> Result<Reply, HttpError> {
     let wants_text =
         call.params.get("format") == "text" || call.header(ACCEPT).starts_with("text/plain");
     let reply = if wants_text { Reply::plain(reason.to_owned()) } else { call.json(body)? };

@@ -2,7 +2,7 @@
 
 use std::{convert::Infallible, time::Duration};
 
-use agent::{Act, Agent};
+use agent::{Agent, AgentAction};
 use bytes::Bytes;
 use http::{StatusCode, header::ACCEPT};
 use http_body_util::{BodyExt, StreamBody};
@@ -12,35 +12,35 @@ use tokio::time::{Interval, MissedTickBehavior, interval};
 
 use crate::{
     call::Call,
-    error::Failure,
+    error::HttpError,
     response::reply::Reply,
     shape::metrics::{Metrics, prometheus},
 };
 
 /// The reason given when Prometheus output is disabled. Consul exporters match on its first words.
-const DISABLED: &str = "Prometheus is not enabled since its retention time is not positive: set telemetry.prometheus_retention_time";
+const PROMETHEUS_DISABLED: &str = "Prometheus is not enabled since its retention time is not positive: set telemetry.prometheus_retention_time";
 /// Interval between documents in a metrics stream.
-const PACE: Duration = Duration::from_secs(10);
+const STREAM_INTERVAL: Duration = Duration::from_secs(10);
 
 /// `GET /v1/agent/metrics`. Uses the Prometheus format with `?format=prometheus` or an OpenMetrics
 /// `Accept` header.
-pub(super) async fn metrics(call: Call) -> Result<Reply, Failure> {
-    call.permit(Act::Observe)?;
+pub(super) async fn metrics(call: Call) -> Result<Reply, HttpError> {
+    call.authorize(AgentAction::ReadAgent)?;
     let agent = call.api.agent();
     let is_prometheus = call.header(ACCEPT).contains("application/openmetrics-text");
     if !is_prometheus && call.params.get("format") != "prometheus" {
-        return call.json(&Metrics::of(agent).await);
+        return call.json(&Metrics::collect(agent).await);
     }
     if agent.config().telemetry.prometheus_retention_time.is_zero() {
         // Respond with an empty 200, as Consul does, so that the scraper does not mark the agent as
         // down.
-        return Ok(Reply::bare(StatusCode::OK).with_header("x-consul-reason", DISABLED));
+        return Ok(Reply::bare(StatusCode::OK).with_header("x-consul-reason", PROMETHEUS_DISABLED));
     }
     Ok(Reply::prometheus(prometheus(agent).await))
 }
 
 /// The state of one metrics stream.
-struct Following {
+struct MetricsStream {
     agent: Agent,
     /// The stream ends when this caller loses permission.
     caller: Caller,
@@ -48,24 +48,24 @@ struct Following {
 }
 
 /// `GET /v1/agent/metrics/stream`: a JSON document every ten seconds, each on a line.
-pub(super) async fn stream(call: Call) -> Result<Reply, Failure> {
-    call.permit(Act::Observe)?;
-    let mut ticks = interval(PACE);
+pub(super) async fn stream(call: Call) -> Result<Reply, HttpError> {
+    call.authorize(AgentAction::ReadAgent)?;
+    let mut ticks = interval(STREAM_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let following =
-        Following { agent: call.api.agent().clone(), caller: call.caller.clone(), ticks };
-    let documents = futures_util::stream::unfold(following, |mut following| async move {
-        let document = following.next().await?;
-        Some((Ok::<_, Infallible>(Frame::data(document)), following))
+    let state =
+        MetricsStream { agent: call.api.agent().clone(), caller: call.caller.clone(), ticks };
+    let documents = futures_util::stream::unfold(state, |mut state| async move {
+        let document = state.next().await?;
+        Some((Ok::<_, Infallible>(Frame::data(document)), state))
     });
     Ok(Reply::stream(StreamBody::new(documents).boxed_unsync()))
 }
 
-impl Following {
+impl MetricsStream {
     async fn next(&mut self) -> Option<Bytes> {
         self.agent.stopping().run_until_cancelled(self.ticks.tick()).await?;
-        self.agent.permit(&self.caller, Act::Observe).ok()?;
-        let mut document = serde_json::to_vec(&Metrics::of(&self.agent).await).ok()?;
+        self.agent.authorize(&self.caller, AgentAction::ReadAgent).ok()?;
+        let mut document = serde_json::to_vec(&Metrics::collect(&self.agent).await).ok()?;
         document.push(b'\n');
         Some(document.into())
     }

@@ -2,7 +2,7 @@
 
 use std::convert::Infallible;
 
-use agent::{Act, Agent, LogReader};
+use agent::{Agent, AgentAction, LogReader};
 use bytes::Bytes;
 use http::StatusCode;
 use http_body_util::{BodyExt, StreamBody};
@@ -11,10 +11,10 @@ use model::Caller;
 use tokio_util::sync::CancellationToken;
 use tracing::Level;
 
-use crate::{call::Call, error::Failure, response::reply::Reply};
+use crate::{call::Call, error::HttpError, response::reply::Reply};
 
 /// The state of one log stream.
-struct Following {
+struct LogStream {
     reader: LogReader,
     as_json: bool,
     stopping: CancellationToken,
@@ -24,32 +24,32 @@ struct Following {
 }
 
 /// `GET /v1/agent/monitor?loglevel=…&logjson`
-pub(super) async fn follow(call: Call) -> Result<Reply, Failure> {
-    call.permit(Act::Observe)?;
+pub(super) async fn monitor(call: Call) -> Result<Reply, HttpError> {
+    call.authorize(AgentAction::ReadAgent)?;
     let name = call.params.value("loglevel").unwrap_or("info");
     let level =
-        level(name).ok_or_else(|| Failure::bad_request(format!("Unknown log level: {name}")))?;
+        level(name).ok_or_else(|| HttpError::bad_request(format!("Unknown log level: {name}")))?;
     let as_json = call.flag("logjson")?;
     let agent = call.api.agent();
     let log = agent.log().ok_or_else(|| {
         let text = "this process does not publish its log; read it where it is written";
-        Failure::new(StatusCode::NOT_IMPLEMENTED, text)
+        HttpError::new(StatusCode::NOT_IMPLEMENTED, text)
     })?;
     let stopping = agent.stopping().clone();
     let (agent, caller) = (agent.clone(), call.caller.clone());
-    let following = Following { reader: log.subscribe(level), as_json, stopping, agent, caller };
-    let lines = futures_util::stream::unfold(following, |mut following| async move {
-        let line = following.next().await?;
-        Some((Ok::<_, Infallible>(Frame::data(Bytes::from(line))), following))
+    let state = LogStream { reader: log.subscribe(level), as_json, stopping, agent, caller };
+    let lines = futures_util::stream::unfold(state, |mut state| async move {
+        let line = state.next().await?;
+        Some((Ok::<_, Infallible>(Frame::data(Bytes::from(line))), state))
     });
     Ok(Reply::stream(StreamBody::new(lines).boxed_unsync()))
 }
 
-impl Following {
+impl LogStream {
     async fn next(&mut self) -> Option<String> {
         let line = loop {
             let identity = self.agent.cluster().identify(&self.caller).ok()?;
-            self.agent.permit(&self.caller, Act::Observe).ok()?;
+            self.agent.authorize(&self.caller, AgentAction::ReadAgent).ok()?;
             tokio::select! {
                 line = self.reader.next() => break line?,
                 () = self.stopping.cancelled() => return None,

@@ -3,21 +3,21 @@
 use std::time::Duration;
 
 use agent::{
-    Act,
+    AgentAction,
     local::{RegisterOptions, Source},
 };
 use model::{
     Caller, Scope,
-    agent::{AgentService, RowId, ServiceDefinition},
+    agent::{AgentService, ScopedId, ServiceDefinition},
     tenancy::ALL_NAMESPACES,
 };
 use tokio::time::{Instant, timeout_at};
 
 use crate::{
     call::Call,
-    error::Failure,
+    error::HttpError,
     filter::fields::AGENT_SERVICE,
-    request::{decode::UNDECODABLE, tenancy::InBody},
+    request::{decode::DECODE_FAILED, tenancy::BodyTenancy},
     response::reply::Reply,
     routes::agent::enable,
 };
@@ -26,37 +26,37 @@ use crate::{
 const HASH_WAIT: Duration = Duration::from_secs(300);
 
 /// `GET /v1/agent/services`
-pub(super) async fn list(call: Call) -> Result<Reply, Failure> {
+pub(super) async fn list(call: Call) -> Result<Reply, HttpError> {
     let namespace = call.scope().local_namespace()?;
     let services = call.api.agent().local().services(&namespace);
-    let (identity, scope) = (call.identity()?, Scope::local(&call.scope().own_partition()));
-    let all = services.len();
-    let seen: Vec<AgentService> = services
+    let (identity, scope) = (call.identity()?, Scope::local(&call.scope().agent_partition()));
+    let total = services.len();
+    let visible: Vec<AgentService> = services
         .into_values()
         .filter(|row| identity.sees_service(&scope, &row.namespace, &row.service))
         .collect();
-    let is_cut = seen.len() < all;
-    let services = call.filtered(seen, AGENT_SERVICE).await?;
-    let id = |service: &AgentService| shown_id(&namespace, &service.namespace, &service.id);
+    let filtered_by_acls = visible.len() < total;
+    let services = call.filtered(visible, AGENT_SERVICE).await?;
+    let id = |service: &AgentService| listing_key(&namespace, &service.namespace, &service.id);
     let by_id: std::collections::BTreeMap<String, &AgentService> =
         services.iter().map(|service| (id(service), service)).collect();
-    Ok(call.json(&by_id)?.cut_for(&identity, is_cut))
+    Ok(call.json(&by_id)?.with_acl_filter_header(&identity, filtered_by_acls))
 }
 
 /// Returns the map key of a service or check. IDs may repeat across namespaces, so a wildcard
 /// listing uses `NAMESPACE/ID` outside `default`.
-pub(super) fn shown_id(listed: &str, namespace: &str, id: &str) -> String {
-    match listed {
-        ALL_NAMESPACES => RowId::new(namespace, id).to_string(),
+pub(super) fn listing_key(requested_namespace: &str, namespace: &str, id: &str) -> String {
+    match requested_namespace {
+        ALL_NAMESPACES => ScopedId::new(namespace, id).to_string(),
         _ => id.to_owned(),
     }
 }
 
 /// `GET /v1/agent/service/ID?hash=…`: blocks until the service's hash changes or the caller loses
 /// access.
-pub(super) async fn one(call: Call) -> Result<Reply, Failure> {
+pub(super) async fn get(call: Call) -> Result<Reply, HttpError> {
     let namespace = call.scope().one_local_namespace()?;
-    let known = call.params.get("hash");
+    let known_hash = call.params.get("hash");
     let wait = call.read_request()?.wait_or(HASH_WAIT, call.params.get("wait").is_empty());
     let deadline = Instant::now() + wait.mul_f64(1.0 + rand::random::<f64>() / 16.0);
     let local = call.api.agent().local();
@@ -64,19 +64,19 @@ pub(super) async fn one(call: Call) -> Result<Reply, Failure> {
     loop {
         changes.mark_unchanged();
         let identity = call.identity()?;
-        let Some(service) = local.service(&namespace, &call.rest) else {
-            return Err(Failure::not_found(format!("unknown service ID: {}", call.rest)));
+        let Some(service) = local.service(&namespace, &call.path_suffix) else {
+            return Err(HttpError::not_found(format!("unknown service ID: {}", call.path_suffix)));
         };
-        call.permit(Act::SeeService(&namespace, &service.service))?;
-        let same = !known.is_empty() && &*service.content_hash == known;
-        let waited = same && {
+        call.authorize(AgentAction::ReadService(&namespace, &service.service))?;
+        let is_unchanged = !known_hash.is_empty() && &*service.content_hash == known_hash;
+        let woken = is_unchanged && {
             tokio::select! {
                 changed = timeout_at(deadline, changes.changed()) => matches!(changed, Ok(Ok(()))),
                 () = identity.changed() => true,
                 () = call.api.stopping() => false,
             }
         };
-        if !waited {
+        if !woken {
             let hash = service.content_hash.clone();
             return Ok(call.json(&service)?.with_header("x-consul-contenthash", &hash));
         }
@@ -84,30 +84,30 @@ pub(super) async fn one(call: Call) -> Result<Reply, Failure> {
 }
 
 /// `PUT /v1/agent/service/register`
-pub(super) async fn register(call: Call) -> Result<Reply, Failure> {
-    let mut definition = call.decode(UNDECODABLE, ServiceDefinition::read)?;
-    settle(&call, &mut definition)?;
+pub(super) async fn register(call: Call) -> Result<Reply, HttpError> {
+    let mut definition = call.decode(DECODE_FAILED, ServiceDefinition::read)?;
+    fill_defaults(&call, &mut definition)?;
     let options = RegisterOptions {
         source: Source::Api,
         replace_existing_checks: call.flag("replace-existing-checks")?,
     };
-    call.api.agent().registration_acl().permit_service(&call.caller, &definition)?;
+    call.api.agent().registration_acl().authorize_service(&call.caller, &definition)?;
     call.api.agent().local().register_service(definition, options).await?;
     call.flush_local().await;
-    Ok(Reply::done())
+    Ok(Reply::empty_ok())
 }
 
 /// Fills in the definition's token, partition and namespace from the request, where absent.
-fn settle(call: &Call, definition: &mut ServiceDefinition) -> Result<(), Failure> {
-    let mut places = vec![InBody::new(&definition.partition, &definition.namespace)];
+fn fill_defaults(call: &Call, definition: &mut ServiceDefinition) -> Result<(), HttpError> {
+    let mut tenancies = vec![BodyTenancy::new(&definition.partition, &definition.namespace)];
     if let Some(sidecar) = &definition.connect.sidecar_service {
-        places.push(InBody::new(&sidecar.partition, &sidecar.namespace));
+        tenancies.push(BodyTenancy::new(&sidecar.partition, &sidecar.namespace));
     }
-    places.extend(
-        definition.checks.iter().map(|check| InBody::new(&check.partition, &check.namespace)),
+    tenancies.extend(
+        definition.checks.iter().map(|check| BodyTenancy::new(&check.partition, &check.namespace)),
     );
-    let namespace = call.scope().local_namespace_with(&places)?;
-    let partition = call.scope().own_partition();
+    let namespace = call.scope().local_namespace_with(&tenancies)?;
+    let partition = call.scope().agent_partition();
     if let Some(sidecar) = &mut definition.connect.sidecar_service {
         (sidecar.partition, sidecar.namespace) = (partition.clone(), namespace.clone());
     }
@@ -124,25 +124,26 @@ fn settle(call: &Call, definition: &mut ServiceDefinition) -> Result<(), Failure
 }
 
 /// `PUT /v1/agent/service/deregister/ID`
-pub(super) async fn deregister(call: Call) -> Result<Reply, Failure> {
+pub(super) async fn deregister(call: Call) -> Result<Reply, HttpError> {
     let namespace = call.scope().one_local_namespace()?;
-    call.api.agent().registration_acl().permit_instance_called(
+    call.api.agent().registration_acl().authorize_service_id(
         &call.caller,
         &namespace,
-        &call.rest,
+        &call.path_suffix,
     )?;
-    call.api.agent().local().deregister_service(&namespace, &call.rest).await?;
+    call.api.agent().local().deregister_service(&namespace, &call.path_suffix).await?;
     call.flush_local().await;
-    Ok(Reply::done())
+    Ok(Reply::empty_ok())
 }
 
 /// `PUT /v1/agent/service/maintenance/ID?enable=…&reason=…`
-pub(super) async fn maintenance(call: Call) -> Result<Reply, Failure> {
-    let (namespace, id) = (call.scope().one_local_namespace()?, call.named("Missing service ID")?);
+pub(super) async fn maintenance(call: Call) -> Result<Reply, HttpError> {
+    let (namespace, id) =
+        (call.scope().one_local_namespace()?, call.required_suffix("Missing service ID")?);
     let enable = enable(&call)?;
-    call.api.agent().registration_acl().permit_instance_called(&call.caller, &namespace, &id)?;
+    call.api.agent().registration_acl().authorize_service_id(&call.caller, &namespace, &id)?;
     let local = call.api.agent().local();
     local.set_service_maintenance(&namespace, &id, enable, call.params.get("reason")).await?;
     call.flush_local().await;
-    Ok(Reply::done())
+    Ok(Reply::empty_ok())
 }

@@ -3,15 +3,15 @@
 
 use std::time::Instant;
 
-use agent::Act;
+use agent::AgentAction;
 use model::{Str, Tenancy, connect::SpiffeId, intention::Service};
 
 use super::intentions::{callers, default_policy};
 use crate::{
     call::Call,
-    error::Failure,
-    request::{decode::UNDECODABLE, tenancy::InBody},
-    response::{cached::Cached, reply::Reply},
+    error::HttpError,
+    request::{decode::DECODE_FAILED, tenancy::BodyTenancy},
+    response::{cached::CacheStatus, reply::Reply},
     shape::authorization::Authorization,
 };
 
@@ -24,8 +24,8 @@ struct Body {
 
 /// `POST /v1/agent/connect/authorize` with `Target` and `ClientCertURI`. The certificate's serial
 /// number is ignored, because no certificate is ever revoked.
-pub(super) async fn authorize(call: Call) -> Result<Reply, Failure> {
-    let body = call.decode(UNDECODABLE, |fields| {
+pub(super) async fn authorize(call: Call) -> Result<Reply, HttpError> {
+    let body = call.decode(DECODE_FAILED, |fields| {
         fields.ignore(&["ClientCertSerial"]);
         Body {
             target: fields.text("Target"),
@@ -35,32 +35,32 @@ pub(super) async fn authorize(call: Call) -> Result<Reply, Failure> {
         }
     })?;
     let namespace =
-        call.scope().local_namespace_with(&[InBody::new(&body.partition, &body.namespace)])?;
-    let partition = call.scope().own_partition();
+        call.scope().local_namespace_with(&[BodyTenancy::new(&body.partition, &body.namespace)])?;
+    let partition = call.scope().agent_partition();
     if body.target.is_empty() {
-        return Err(Failure::bad_request("Target service must be specified"));
+        return Err(HttpError::bad_request("Target service must be specified"));
     }
-    require_service(&body.uri)?;
+    require_service_uri(&body.uri)?;
     let service = Service { name: body.target, tenancy: Tenancy { partition, namespace } };
-    call.identity().map_err(|failure| Failure {
+    call.identity().map_err(|failure| HttpError {
         text: format!("Could not resolve token to authorizer: {}", failure.text),
         ..failure
     })?;
-    call.permit(Act::ChangeService(&service.tenancy.namespace, &service.name))?;
-    let request = call.read_request()?.at_once();
+    call.authorize(AgentAction::WriteService(&service.tenancy.namespace, &service.name))?;
+    let request = call.read_request()?.non_blocking();
     // A repeated request is served from the local store.
-    let known = call.api.questions().ask(("authorize", &service), Instant::now());
-    let request = if known { request.by_store() } else { request };
+    let is_cached = call.api.cached_queries().record(("authorize", &service), Instant::now());
+    let request = if is_cached { request.stale() } else { request };
     let (callers, meta) = callers(&call, service, request).await?;
     let decision = callers.authorize(&body.uri, default_policy(&call));
     let age = u64::try_from(meta.last_contact / 1_000).unwrap_or(u64::MAX);
-    let cached = if known { Cached::Hit(age) } else { Cached::Miss };
+    let cached = if is_cached { CacheStatus::Hit(age) } else { CacheStatus::Miss };
     Ok(call.json(&Authorization::from(decision))?.with_cached(cached))
 }
 
 /// Rejects a URI that does not identify a service as a bad request.
-fn require_service(uri: &str) -> Result<(), Failure> {
-    Err(Failure::bad_request(match SpiffeId::parse(uri) {
+fn require_service_uri(uri: &str) -> Result<(), HttpError> {
+    Err(HttpError::bad_request(match SpiffeId::parse(uri) {
         Some(SpiffeId::Service(_)) => return Ok(()),
         Some(SpiffeId::Other) => "ClientCertURI not a valid Service identifier",
         None => "ClientCertURI not a valid Connect identifier",

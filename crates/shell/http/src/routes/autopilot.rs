@@ -7,32 +7,32 @@ use syntax::{decoder::Fields, strconv::quote};
 
 use crate::{
     call::Call,
-    error::Failure,
+    error::HttpError,
     response::reply::Reply,
     shape::autopilot::{Health, State},
 };
 
 /// `GET`, `PUT /v1/operator/autopilot/configuration`
-pub(super) async fn configuration(call: Call) -> Result<Reply, Failure> {
+pub(super) async fn configuration(call: Call) -> Result<Reply, HttpError> {
     call.require_datacenter()?;
     if call.method == Method::PUT {
         return set(&call).await;
     }
     let (config, _) = call.read_now(&query::AutopilotGet).await?.into_parts();
-    let missing = || Failure::internal("autopilot config not initialized yet");
+    let missing = || HttpError::internal("autopilot config not initialized yet");
     call.json(&*config.ok_or_else(missing)?)
 }
 
 /// Replaces the configuration. Omitted fields are reset to their defaults.
-async fn set(call: &Call) -> Result<Reply, Failure> {
+async fn set(call: &Call) -> Result<Reply, HttpError> {
     let config = call.decode("Error parsing autopilot config: ", read)?;
     let text = call.params.get("cas");
-    let unreadable = |_| {
+    let invalid = |_| {
         let cause = format!("strconv.ParseUint: parsing {}: invalid syntax", quote(text));
-        Failure::bad_request(format!("Error parsing cas value: {cause}"))
+        HttpError::bad_request(format!("Error parsing cas value: {cause}"))
     };
     let is_cas = call.params.has("cas");
-    let cas = is_cas.then(|| text.parse::<u64>().map_err(unreadable)).transpose()?;
+    let cas = is_cas.then(|| text.parse::<u64>().map_err(invalid)).transpose()?;
     call.json(&call.command(Command::AutopilotPut { config, cas }).await?.is_done())
 }
 
@@ -47,7 +47,7 @@ fn read(fields: &mut Fields<'_, '_>) -> AutopilotConfig {
             .duration("LastContactThreshold")
             .unwrap_or(default.last_contact_threshold),
         max_trailing_logs: fields
-            .number_if_any("MaxTrailingLogs")
+            .optional_number("MaxTrailingLogs")
             .unwrap_or(default.max_trailing_logs),
         min_quorum: fields.number("MinQuorum"),
         server_stabilization_time: fields
@@ -61,7 +61,7 @@ fn read(fields: &mut Fields<'_, '_>) -> AutopilotConfig {
 }
 
 /// `GET /v1/operator/autopilot/health`: responds with 429 if any server is unhealthy.
-pub(super) async fn health(call: Call) -> Result<Reply, Failure> {
+pub(super) async fn health(call: Call) -> Result<Reply, HttpError> {
     call.require_datacenter()?;
     let health = Health::from(call.cluster().health(&call.caller).await?);
     let status = if health.healthy { StatusCode::OK } else { StatusCode::TOO_MANY_REQUESTS };
@@ -69,7 +69,7 @@ pub(super) async fn health(call: Call) -> Result<Reply, Failure> {
 }
 
 /// `GET /v1/operator/autopilot/state`
-pub(super) async fn state(call: Call) -> Result<Reply, Failure> {
+pub(super) async fn state(call: Call) -> Result<Reply, HttpError> {
     call.require_datacenter()?;
     call.json(&State::from(call.cluster().health(&call.caller).await?))
 }

@@ -10,15 +10,15 @@ use server::SetCa;
 use state::query;
 
 use crate::{
-    call::{Call, read::Read},
-    error::Failure,
-    request::decode::UNDECODABLE,
-    response::{cached::Cached, reply::Reply},
+    call::{Call, read::ReadResult},
+    error::HttpError,
+    request::decode::DECODE_FAILED,
+    response::{cached::CacheStatus, reply::Reply},
     shape::ca_configuration::{PROVIDER, ca_configuration},
 };
 
 /// A body of `PUT /v1/connect/ca/configuration`.
-struct Configure {
+struct ConfigurationBody {
     provider: Str,
     config: Value,
     state: Value,
@@ -28,22 +28,22 @@ struct Configure {
 }
 
 /// `/v1/connect/ca/roots`
-pub(super) async fn roots(call: Call) -> Result<Reply, Failure> {
+pub(super) async fn roots(call: Call) -> Result<Reply, HttpError> {
     require_connect(&call)?;
-    answer(&call, call.read(&query::CaRootsGet).await?)
+    roots_reply(&call, call.read(&query::CaRootsGet).await?)
 }
 
 /// `/v1/agent/connect/ca/roots`: always served from the local store.
-pub(super) async fn agent_roots(call: Call) -> Result<Reply, Failure> {
+pub(super) async fn agent_roots(call: Call) -> Result<Reply, HttpError> {
     require_connect(&call)?;
-    let mut read = call.ask(&query::CaRootsGet, call.read_request()?.by_store()).await?;
+    let mut read = call.query(&query::CaRootsGet, call.read_request()?.stale()).await?;
     let age = u64::try_from(read.meta.last_contact / 1_000).unwrap_or(u64::MAX);
-    read.meta.cached = Some(Cached::Hit(age));
-    answer(&call, read)
+    read.meta.cached = Some(CacheStatus::Hit(age));
+    roots_reply(&call, read)
 }
 
 /// `/v1/connect/ca/configuration`
-pub(super) async fn configuration(call: Call) -> Result<Reply, Failure> {
+pub(super) async fn configuration(call: Call) -> Result<Reply, HttpError> {
     require_connect(&call)?;
     if call.method == Method::PUT {
         return configure(&call).await;
@@ -52,12 +52,12 @@ pub(super) async fn configuration(call: Call) -> Result<Reply, Failure> {
     call.json(&ca_configuration(stored.unwrap_or_default()))
 }
 
-async fn configure(call: &Call) -> Result<Reply, Failure> {
+async fn configure(call: &Call) -> Result<Reply, HttpError> {
     call.require_datacenter()?;
-    let body = call.decode(UNDECODABLE, |fields| {
+    let body = call.decode(DECODE_FAILED, |fields| {
         fields.ignore(&["CreateIndex"]);
         let value = |taken: Option<(String, &Value)>| taken.map(|(_, value)| value.clone());
-        Configure {
+        ConfigurationBody {
             provider: fields.text("Provider"),
             config: value(fields.take("Config")).unwrap_or_default(),
             state: value(fields.take("State")).unwrap_or_default(),
@@ -70,39 +70,39 @@ async fn configure(call: &Call) -> Result<Reply, Failure> {
             "could not initialize provider: unknown CA provider {:?}; this version has \"{PROVIDER}\", the built-in one",
             body.provider
         );
-        return Err(Failure::internal(text));
+        return Err(HttpError::internal(text));
     }
     if body.state.as_object().is_some_and(|state| !state.is_empty()) {
         let text =
             "Provider State is read-only. It must be omitted or identical to the current value";
-        return Err(Failure::bad_request(text));
+        return Err(HttpError::bad_request(text));
     }
     let settings = CaSettings::read("Config", &body.config)
-        .map_err(|error| Failure::internal(format!("error configuring provider: {error}")))?;
+        .map_err(|error| HttpError::internal(format!("error configuring provider: {error}")))?;
     let request = SetCa {
         settings,
         without_cross_signing: body.without_cross_signing,
         index: (body.modify_index != 0).then_some(body.modify_index),
     };
     call.operate(request).await?;
-    Ok(Reply::done())
+    Ok(Reply::empty_ok())
 }
 
-pub(super) fn require_connect(call: &Call) -> Result<(), Failure> {
-    if call.api.agent().first_config().connect.enabled {
+pub(super) fn require_connect(call: &Call) -> Result<(), HttpError> {
+    if call.api.agent().startup_config().connect.enabled {
         return Ok(());
     }
-    Err(Failure::internal("Connect must be enabled in order to use this endpoint"))
+    Err(HttpError::internal("Connect must be enabled in order to use this endpoint"))
 }
 
-fn answer(call: &Call, read: Read<Option<CaRoots>>) -> Result<Reply, Failure> {
+fn roots_reply(call: &Call, read: ReadResult<Option<CaRoots>>) -> Result<Reply, HttpError> {
     let (roots, meta) = read.into_parts();
-    let none = || CaRoots {
+    let empty = || CaRoots {
         active_root_id: String::new(),
         trust_domain: String::new(),
         roots: Vec::new(),
     };
-    let roots: CaRoots = roots.unwrap_or_else(none);
+    let roots: CaRoots = roots.unwrap_or_else(empty);
     if call.flag("pem")? {
         let pems = |root: CaRoot| [vec![root.root_cert], root.intermediate_certs].concat();
         return Ok(Reply::pem(roots.roots.into_iter().flat_map(pems).collect()));

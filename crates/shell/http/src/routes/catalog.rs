@@ -16,11 +16,11 @@ use crate::{
     call::{
         Call,
         near::Near,
-        read::{Read, telling},
+        read::{ReadResult, with_effective_consistency},
     },
-    error::Failure,
+    error::HttpError,
     filter::fields::{NODE, NODE_SERVICE, SERVICE_NODE},
-    request::decode::{UNDECODABLE, deregistration, registration},
+    request::decode::{DECODE_FAILED, deregistration, registration},
     response::{meta::Meta, reply::Reply},
     shape::node_services::{NodeServiceList, NodeServiceMap},
 };
@@ -29,41 +29,43 @@ const MISSING_SERVICE: &str = "Missing service name";
 const MISSING_NODE: &str = "Missing node name";
 
 /// `PUT /v1/catalog/register`
-pub(super) async fn register(call: Call) -> Result<Reply, Failure> {
-    let body = call.decode(UNDECODABLE, registration::read)?;
-    let registration = body.accept(call.datacenter(), |names| call.scope().tenancy_with(names))?;
-    written(&call, Command::Register(registration)).await
+pub(super) async fn register(call: Call) -> Result<Reply, HttpError> {
+    let body = call.decode(DECODE_FAILED, registration::read)?;
+    let registration =
+        body.validate(call.datacenter(), |names| call.scope().tenancy_with(names))?;
+    apply(&call, Command::Register(registration)).await
 }
 
 /// `PUT /v1/catalog/deregister`
-pub(super) async fn deregister(call: Call) -> Result<Reply, Failure> {
-    let body = call.decode(UNDECODABLE, deregistration::read)?;
+pub(super) async fn deregister(call: Call) -> Result<Reply, HttpError> {
+    let body = call.decode(DECODE_FAILED, deregistration::read)?;
     let deregistration =
-        body.accept(call.datacenter(), |names| call.scope().tenancy_with(names))?;
-    written(&call, Command::Deregister(deregistration)).await
+        body.validate(call.datacenter(), |names| call.scope().tenancy_with(names))?;
+    apply(&call, Command::Deregister(deregistration)).await
 }
 
-async fn written(call: &Call, command: Command) -> Result<Reply, Failure> {
+async fn apply(call: &Call, command: Command) -> Result<Reply, HttpError> {
     call.require_datacenter()?;
     call.command(command).await?;
     call.json(&true)
 }
 
 /// `/v1/catalog/datacenters`
-pub(super) async fn datacenters(call: Call) -> Result<Reply, Failure> {
+pub(super) async fn datacenters(call: Call) -> Result<Reply, HttpError> {
     let reply = call.json(&[call.datacenter()])?;
     if !call.read_request()?.cached {
         return Ok(reply);
     }
-    Ok(reply.with_cached(call.api.questions().lookup("datacenters")))
+    Ok(reply.with_cached(call.api.cached_queries().lookup("datacenters")))
 }
 
 /// `/v1/catalog/nodes`
-pub(super) async fn nodes(call: Call) -> Result<Reply, Failure> {
-    let (scope, _) = call.scope().listed_rows()?;
-    let (mut nodes, meta) = call.read_telling(&query::NodeList { scope }).await?.into_parts();
-    let wanted = call.node_meta();
-    nodes.retain(|node| wanted.matches(&node.meta));
+pub(super) async fn nodes(call: Call) -> Result<Reply, HttpError> {
+    let (scope, _) = call.scope().catalog_namespace_for_list()?;
+    let (mut nodes, meta) =
+        call.read_with_consistency(&query::NodeList { scope }).await?.into_parts();
+    let meta_filter = call.node_meta();
+    nodes.retain(|node| meta_filter.matches(&node.meta));
     if let Some(near) = call.near()? {
         near.sort(&mut nodes, |node| &node.node);
     }
@@ -72,37 +74,37 @@ pub(super) async fn nodes(call: Call) -> Result<Reply, Failure> {
 }
 
 /// `/v1/catalog/services`: names with the tags of their instances.
-pub(super) async fn services(call: Call) -> Result<Reply, Failure> {
-    let (scope, namespace) = call.scope().listed_rows()?;
+pub(super) async fn services(call: Call) -> Result<Reply, HttpError> {
+    let (scope, namespace) = call.scope().catalog_namespace_for_list()?;
     let query = query::ServiceList { scope: scope.clone(), namespace };
     if call.node_meta().is_empty() && call.params.value("filter").is_none() {
-        let Read { answer, meta } = call.read_cacheable(&query).await?;
-        let reply = call.shared(&answer, "names", |names| call.printed(names))?;
+        let ReadResult { result, meta } = call.read_cacheable(&query).await?;
+        let reply = call.cached_json(&result, "names", |names| call.serialize_json(names))?;
         return finish(&call, reply, &meta).await;
     }
     // The result depends on the nodes, so query them too: a blocking query must wake when one
     // changes.
     let query = (query, query::NodeList { scope });
     let request = call.read_request()?;
-    let ((_, nodes), meta) = call.ask(&query, request).await?.into_parts();
-    let names = names_of(&kept_instances(&call, nodes).await?);
-    finish(&call, call.json(&names)?, &telling(meta, request)).await
+    let ((_, nodes), meta) = call.query(&query, request).await?.into_parts();
+    let names = tags_by_name(&matching_instances(&call, nodes).await?);
+    finish(&call, call.json(&names)?, &with_effective_consistency(meta, request)).await
 }
 
 /// Returns the instances on `nodes` that match `?node-meta=` and `?filter=`.
-async fn kept_instances(
+async fn matching_instances(
     call: &Call,
     mut nodes: Vec<Arc<Node>>,
-) -> Result<Vec<ServiceNode>, Failure> {
-    let wanted = call.node_meta();
-    let (scope, namespace) = call.scope().listed_rows()?;
-    nodes.retain(|node| wanted.matches(&node.meta));
-    let on = |node: &Arc<Node>| query::NodeServices {
+) -> Result<Vec<ServiceNode>, HttpError> {
+    let meta_filter = call.node_meta();
+    let (scope, namespace) = call.scope().catalog_namespace_for_list()?;
+    nodes.retain(|node| meta_filter.matches(&node.meta));
+    let services_query = |node: &Arc<Node>| query::NodeServices {
         scope: scope.clone(),
         namespace: namespace.clone(),
         node: node.node.clone(),
     };
-    let queries: Vec<_> = nodes.iter().map(on).collect();
+    let queries: Vec<_> = nodes.iter().map(services_query).collect();
     let (found, _) = call.read_now(&queries).await?.into_parts();
     let mut instances = Vec::new();
     for (node, services) in found.into_iter().flatten() {
@@ -111,7 +113,7 @@ async fn kept_instances(
     call.filtered(instances, SERVICE_NODE).await
 }
 
-fn names_of(instances: &[ServiceNode]) -> BTreeMap<Str, Vec<Str>> {
+fn tags_by_name(instances: &[ServiceNode]) -> BTreeMap<Str, Vec<Str>> {
     let mut names: BTreeMap<Str, BTreeSet<Str>> = BTreeMap::new();
     for instance in instances {
         let tags = names.entry(instance.service_name.clone()).or_default();
@@ -121,21 +123,21 @@ fn names_of(instances: &[ServiceNode]) -> BTreeMap<Str, Vec<Str>> {
 }
 
 /// `/v1/catalog/service/NAME`
-pub(super) async fn service(call: Call) -> Result<Reply, Failure> {
-    instances_of(&call, false).await
+pub(super) async fn service(call: Call) -> Result<Reply, HttpError> {
+    list_instances(&call, false).await
 }
 
 /// `/v1/catalog/connect/NAME`
-pub(super) async fn connect(call: Call) -> Result<Reply, Failure> {
-    instances_of(&call, true).await
+pub(super) async fn connect(call: Call) -> Result<Reply, HttpError> {
+    list_instances(&call, true).await
 }
 
-async fn instances_of(call: &Call, connect: bool) -> Result<Reply, Failure> {
-    let (scope, namespace) = call.scope().rows()?;
+async fn list_instances(call: &Call, connect: bool) -> Result<Reply, HttpError> {
+    let (scope, namespace) = call.scope().catalog_namespace()?;
     let query = ServiceQuery {
         scope,
         namespace,
-        name: call.named(MISSING_SERVICE)?,
+        name: call.required_suffix(MISSING_SERVICE)?,
         connect,
         tags: call.params.all("tag").map(Str::from).collect(),
     };
@@ -146,48 +148,56 @@ async fn instances_of(call: &Call, connect: bool) -> Result<Reply, Failure> {
         }
         read => read?,
     };
-    let Read { answer, meta } = read;
-    super::query_counters::count(call, super::query_counters::of_catalog(connect), answer.value());
-    let print = async { printed(call, answer.value(), call.near()?.as_ref()).await };
-    let reply = call.shared_unless_near(answer.encodings(), "services", print).await?;
+    let ReadResult { result, meta } = read;
+    super::query_counters::count(call, super::query_counters::catalog(connect), result.value());
+    let serialize =
+        async { serialize_instances(call, result.value(), call.near()?.as_ref()).await };
+    let reply = call.cached_json_unless_near(result.encodings(), "services", serialize).await?;
     finish(call, reply, &meta).await
 }
 
-async fn printed(
+async fn serialize_instances(
     call: &Call,
     instances: &[CheckServiceNode],
     near: Option<&Near<'_>>,
-) -> Result<Vec<u8>, Failure> {
-    let wanted = call.node_meta();
+) -> Result<Vec<u8>, HttpError> {
+    let meta_filter = call.node_meta();
     let row = |instance: &CheckServiceNode| ServiceNode::new(&instance.node, &instance.service);
-    let kept = instances.iter().filter(|instance| wanted.matches(&instance.node.meta));
-    let mut rows: Vec<ServiceNode> = kept.map(row).collect();
+    let matching = instances.iter().filter(|instance| meta_filter.matches(&instance.node.meta));
+    let mut rows: Vec<ServiceNode> = matching.map(row).collect();
     if let Some(near) = near {
         near.sort(&mut rows, |row| &row.node);
     }
-    call.printed(&call.filtered(rows, SERVICE_NODE).await?)
+    call.serialize_json(&call.filtered(rows, SERVICE_NODE).await?)
 }
 
 /// `/v1/catalog/node/NAME`: returns `null` for an unknown node.
-pub(super) async fn node(call: Call) -> Result<Reply, Failure> {
+pub(super) async fn node(call: Call) -> Result<Reply, HttpError> {
     let (found, meta) = read_node(&call, false).await?;
-    let everywhere = &*call.scope().listed_tenancy()?.namespace == ALL_NAMESPACES;
-    let body = found.map(|(node, services)| NodeServiceMap::new(node, services, everywhere));
+    let all_namespaces = &*call.scope().tenancy_for_list()?.namespace == ALL_NAMESPACES;
+    let body = found.map(|(node, services)| NodeServiceMap::new(node, services, all_namespaces));
     finish(&call, call.json(&body)?, &meta).await
 }
 
 /// `/v1/catalog/node-services/NAME`: both fields are `null` for an unknown node.
-pub(super) async fn node_services(call: Call) -> Result<Reply, Failure> {
+pub(super) async fn node_services(call: Call) -> Result<Reply, HttpError> {
     let (found, meta) = read_node(&call, call.merges_central_config()).await?;
     finish(&call, call.json(&NodeServiceList::new(found))?, &meta).await
 }
 
-async fn read_node(call: &Call, merge: bool) -> Result<(Option<NodeWithServices>, Meta), Failure> {
-    let (scope, namespace) = call.scope().listed_rows()?;
-    let query = query::NodeServicesByNameOrId { scope, namespace, node: call.named(MISSING_NODE)? };
+async fn read_node(
+    call: &Call,
+    merge: bool,
+) -> Result<(Option<NodeWithServices>, Meta), HttpError> {
+    let (scope, namespace) = call.scope().catalog_namespace_for_list()?;
+    let query = query::NodeServicesByNameOrId {
+        scope,
+        namespace,
+        node: call.required_suffix(MISSING_NODE)?,
+    };
     let read = match merge {
-        true => call.read_telling(&query::MergeCentralConfig(query)).await?,
-        false => call.read_telling(&query).await?,
+        true => call.read_with_consistency(&query::MergeCentralConfig(query)).await?,
+        false => call.read_with_consistency(&query).await?,
     };
     let (found, meta) = read.into_parts();
     let found = match found {
@@ -197,6 +207,6 @@ async fn read_node(call: &Call, merge: bool) -> Result<(Option<NodeWithServices>
     Ok((found, meta))
 }
 
-async fn finish(call: &Call, reply: Reply, meta: &Meta) -> Result<Reply, Failure> {
+async fn finish(call: &Call, reply: Reply, meta: &Meta) -> Result<Reply, HttpError> {
     call.with_peer_meta(reply.with_meta(meta), meta).await
 }

@@ -9,13 +9,13 @@ use state::{Command, query};
 
 use crate::{
     call::Call,
-    error::Failure,
-    request::decode::{UNDECODABLE, coordinate},
+    error::HttpError,
+    request::decode::{DECODE_FAILED, coordinate},
     response::reply::Reply,
 };
 
 /// `/v1/coordinate/datacenters`: always lists one datacenter with one server.
-pub(super) async fn datacenters(call: Call) -> Result<Reply, Failure> {
+pub(super) async fn datacenters(call: Call) -> Result<Reply, HttpError> {
     require_coordinates(&call)?;
     let server = json!({
         "Node": call.api.agent().local().node().node,
@@ -30,7 +30,7 @@ pub(super) async fn datacenters(call: Call) -> Result<Reply, Failure> {
 }
 
 /// `/v1/coordinate/nodes`
-pub(super) async fn nodes(call: Call) -> Result<Reply, Failure> {
+pub(super) async fn nodes(call: Call) -> Result<Reply, HttpError> {
     require_coordinates(&call)?;
     let query = query::CoordinateList { partition: call.partition()? };
     let (rows, meta) = call.read(&query).await?.into_parts();
@@ -38,10 +38,12 @@ pub(super) async fn nodes(call: Call) -> Result<Reply, Failure> {
 }
 
 /// `/v1/coordinate/node/NAME`: responds with an empty 404 if the node has no coordinates.
-pub(super) async fn node(call: Call) -> Result<Reply, Failure> {
+pub(super) async fn node(call: Call) -> Result<Reply, HttpError> {
     require_coordinates(&call)?;
-    let query =
-        query::NodeCoordinates { partition: call.partition()?, node: call.rest.as_str().into() };
+    let query = query::NodeCoordinates {
+        partition: call.partition()?,
+        node: call.path_suffix.as_str().into(),
+    };
     let (rows, meta) = call.read(&query).await?.into_parts();
     let rows = in_segment(&call, rows);
     let reply = match rows.is_empty() {
@@ -52,20 +54,20 @@ pub(super) async fn node(call: Call) -> Result<Reply, Failure> {
 }
 
 /// `PUT /v1/coordinate/update`
-pub(super) async fn update(call: Call) -> Result<Reply, Failure> {
+pub(super) async fn update(call: Call) -> Result<Reply, HttpError> {
     require_coordinates(&call)?;
-    let body = call.decode(UNDECODABLE, coordinate::read)?;
+    let body = call.decode(DECODE_FAILED, coordinate::read)?;
     call.require_datacenter()?;
     let row =
-        body.accept(call.datacenter(), |name| call.scope().partition_with(name.partition.1))?;
+        body.validate(call.datacenter(), |name| call.scope().partition_with(name.partition.1))?;
     call.command(Command::CoordinatesPut(vec![row])).await?;
-    Ok(Reply::done())
+    Ok(Reply::empty_ok())
 }
 
-fn require_coordinates(call: &Call) -> Result<(), Failure> {
-    match call.api.agent().first_config().coordinates {
+fn require_coordinates(call: &Call) -> Result<(), HttpError> {
+    match call.api.agent().startup_config().coordinates {
         true => Ok(()),
-        false => Err(Failure::new(StatusCode::UNAUTHORIZED, "Coordinate support disabled")),
+        false => Err(HttpError::new(StatusCode::UNAUTHORIZED, "Coordinate support disabled")),
     }
 }
 

@@ -8,27 +8,27 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use agent::{Act, Agent};
+use agent::{Agent, AgentAction};
 use http::{Method, StatusCode};
-use profiles::{Form, Frame, Profile, ProfileError};
+use profiles::{Frame, Profile, ProfileError, StackFormat};
 use tokio::runtime::Handle;
 
 use crate::{
     call::Call,
-    error::Failure,
+    error::HttpError,
     response::reply::{PROFILE, Reply},
     shape::debug_config::without_secrets,
 };
 
 pub(crate) use trace::trace_request;
 
-use super::endpoint_of;
+use super::endpoint_path;
 
 /// Maximum duration of a profile.
-const LONGEST: Duration = Duration::from_secs(3600);
+const MAX_DURATION: Duration = Duration::from_secs(3600);
 /// Default durations of a CPU profile and of a trace.
-const CPU_SPAN: Duration = Duration::from_secs(30);
-const TRACE_SPAN: Duration = Duration::from_secs(1);
+const DEFAULT_CPU_DURATION: Duration = Duration::from_secs(30);
+const DEFAULT_TRACE_DURATION: Duration = Duration::from_secs(1);
 
 const INDEX: &str = r#"<!DOCTYPE html>
 <html lang="en"><head><meta charset="utf-8"><title>/debug/pprof/</title></head><body>
@@ -47,36 +47,38 @@ const INDEX: &str = r#"<!DOCTYPE html>
 
 /// `GET /debug/pprof/…`. Requires `enable_debug` if ACLs are disabled. Rejections have no body, as
 /// in Consul.
-pub(super) async fn profile(call: Call) -> Result<Reply, Failure> {
+pub(super) async fn profile(call: Call) -> Result<Reply, HttpError> {
     let agent = call.api.agent();
     if !agent.config().enable_debug && !agent.cluster().has_access_control() {
         return Ok(Reply::bare(StatusCode::NOT_FOUND));
     }
-    if call.permit(Act::ObserveMachine).is_err() {
+    if call.authorize(AgentAction::ReadOperator).is_err() {
         return Ok(Reply::bare(StatusCode::FORBIDDEN));
     }
     let as_text = !matches!(call.params.get("debug"), "" | "0");
-    match call.rest.as_str() {
-        "" => Ok(Reply::of_type("text/html; charset=utf-8", INDEX)),
+    match call.path_suffix.as_str() {
+        "" => Ok(Reply::from_content("text/html; charset=utf-8", INDEX)),
         "cmdline" => Ok(Reply::text(command_line())),
         "profile" => {
-            let span = seconds(&call, CPU_SPAN)?;
-            Ok(packed("profile", unless_stopping(&call, profiles::cpu_time(span)).await?))
+            let duration = seconds(&call, DEFAULT_CPU_DURATION)?;
+            Ok(attachment("profile", unless_stopping(&call, profiles::cpu_time(duration)).await?))
         }
         name @ ("goroutine" | "threadcreate") => {
-            let form = if as_text { Form::Text } else { Form::Packed };
+            let form = if as_text { StackFormat::Text } else { StackFormat::Pprof };
             let tasks = tasks(agent);
             let stacks = unless_stopping(&call, profiles::stacks(&tasks, form)).await?;
-            Ok(if as_text { Reply::text(stacks) } else { packed(name, stacks) })
+            Ok(if as_text { Reply::text(stacks) } else { attachment(name, stacks) })
         }
         name @ ("heap" | "allocs") => memory(agent, name, as_text),
         name @ ("block" | "mutex") => {
             let empty = Profile::new(&[("delay", "nanoseconds"), ("contentions", "count")]);
-            Ok(packed(name, empty.packed().map_err(unprintable)?))
+            Ok(attachment(name, empty.encode().map_err(encode_error)?))
         }
         "symbol" => symbols(&call).await,
-        "trace" => Ok(trace::follow(&call, seconds(&call, TRACE_SPAN)?)),
-        _ => Err(Failure::not_found("Unknown profile; see /debug/pprof/ for the available profiles\n")),
+        "trace" => Ok(trace::stream(&call, seconds(&call, DEFAULT_TRACE_DURATION)?)),
+        _ => Err(HttpError::not_found(
+            "Unknown profile; see /debug/pprof/ for the available profiles\n",
+        )),
     }
 }
 
@@ -84,49 +86,50 @@ pub(super) async fn profile(call: Call) -> Result<Reply, Failure> {
 async fn unless_stopping(
     call: &Call,
     profile: impl Future<Output = Result<Vec<u8>, ProfileError>>,
-) -> Result<Vec<u8>, Failure> {
+) -> Result<Vec<u8>, HttpError> {
     match call.api.agent().stopping().run_until_cancelled(profile).await {
         Some(profile) => Ok(profile?),
-        None => Err(Failure::shutting_down()),
+        None => Err(HttpError::shutting_down()),
     }
 }
 
 /// Returns the process's arguments, NUL-separated, with secrets redacted.
 fn command_line() -> String {
-    let words = std::env::args_os().map(|word| word.to_string_lossy().into_owned());
-    let shown = config::shown_words(words).into_iter().map(|word| {
-        let shown = without_secrets(word.into());
-        shown.as_str().unwrap_or_default().to_owned()
+    let args = std::env::args_os().map(|arg| arg.to_string_lossy().into_owned());
+    let redacted = config::redact_args(args).into_iter().map(|arg| {
+        let redacted = without_secrets(arg.into());
+        redacted.as_str().unwrap_or_default().to_owned()
     });
-    shown.collect::<Vec<_>>().join("\0")
+    redacted.collect::<Vec<_>>().join("\0")
 }
 
 /// Parses `?seconds=`, using the default if it is absent or 0.
-fn seconds(call: &Call, absent: Duration) -> Result<Duration, Failure> {
-    let typed = call.params.get("seconds");
-    let wrong = || {
-        let most = LONGEST.as_secs();
-        Failure::bad_request(format!("invalid ?seconds={typed}: expected a number up to {most}"))
+fn seconds(call: &Call, default: Duration) -> Result<Duration, HttpError> {
+    let text = call.params.get("seconds");
+    let invalid = || {
+        let max = MAX_DURATION.as_secs();
+        HttpError::bad_request(format!("invalid ?seconds={text}: expected a number up to {max}"))
     };
-    if typed.is_empty() {
-        return Ok(absent);
+    if text.is_empty() {
+        return Ok(default);
     }
-    let span = typed.parse().ok().and_then(|span| Duration::try_from_secs_f64(span).ok());
-    let span = span.filter(|span| *span <= LONGEST).ok_or_else(wrong)?;
-    Ok(if span.is_zero() { absent } else { span })
+    let duration =
+        text.parse().ok().and_then(|duration| Duration::try_from_secs_f64(duration).ok());
+    let duration = duration.filter(|duration| *duration <= MAX_DURATION).ok_or_else(invalid)?;
+    Ok(if duration.is_zero() { default } else { duration })
 }
 
 /// Returns a profile as a file download.
-fn packed(name: &str, profile: Vec<u8>) -> Reply {
+fn attachment(name: &str, profile: Vec<u8>) -> Reply {
     let name = format!("attachment; filename=\"{name}\"");
-    Reply::of_type(PROFILE, profile).with_header("content-disposition", &name)
+    Reply::from_content(PROFILE, profile).with_header("content-disposition", &name)
 }
 
-fn unprintable(error: std::io::Error) -> Failure {
-    Failure::internal(format!("the profile cannot be written: {error}"))
+fn encode_error(error: std::io::Error) -> HttpError {
+    HttpError::internal(format!("the profile cannot be written: {error}"))
 }
 
-impl From<ProfileError> for Failure {
+impl From<ProfileError> for HttpError {
     fn from(error: ProfileError) -> Self {
         Self::internal(error.to_string())
     }
@@ -135,19 +138,19 @@ impl From<ProfileError> for Failure {
 /// Summarizes the Tokio tasks as folded stacks. Only HTTP connections, which have one task each,
 /// can be attributed.
 fn tasks(agent: &Agent) -> String {
-    let uses = agent.connections().all_uses();
+    let usages = agent.connections().all_last_requests();
     let all = Handle::current().metrics().num_alive_tasks();
-    let others = all.saturating_sub(uses.len());
+    let others = all.saturating_sub(usages.len());
     let mut counts = BTreeMap::<String, usize>::new();
-    for used in &uses {
-        let mut request = match &*used.method {
+    for connection in &usages {
+        let mut request = match &*connection.method {
             "" => "no request yet".to_owned(),
-            method => format!("{method} {}", endpoint_of(&used.path)),
+            method => format!("{method} {}", endpoint_path(&connection.path)),
         };
-        if !used.program.is_empty() {
+        if !connection.user_agent.is_empty() {
             request.push(';');
             // Replace the separators of the folded stack format.
-            request.push_str(&used.program.replace([';', '\n'], ","));
+            request.push_str(&connection.user_agent.replace([';', '\n'], ","));
         }
         *counts.entry(request).or_default() += 1;
     }
@@ -157,8 +160,8 @@ fn tasks(agent: &Agent) -> String {
 }
 
 /// Returns the heap profile: resident memory by category, and the store's row counts.
-fn memory(agent: &Agent, name: &str, as_text: bool) -> Result<Reply, Failure> {
-    let resident = profiles::resident().map_err(|error| Failure::internal(error.to_string()))?;
+fn memory(agent: &Agent, name: &str, as_text: bool) -> Result<Reply, HttpError> {
+    let resident = profiles::resident().map_err(|error| HttpError::internal(error.to_string()))?;
     let usage = agent.cluster().usage();
     let config_entries = usage.config_entries.values().sum();
     let rows = [
@@ -173,32 +176,33 @@ fn memory(agent: &Agent, name: &str, as_text: bool) -> Result<Reply, Failure> {
             let names: Vec<_> = stack.iter().rev().map(|frame| frame.name.as_str()).collect();
             format!("{bytes:>12} bytes  {}\n", names.join(": "))
         });
-        let rows = rows.iter().map(|(what, count)| format!("{count:>12} rows   store: {what}\n"));
+        let rows = rows.iter().map(|(table, count)| format!("{count:>12} rows   store: {table}\n"));
         return Ok(Reply::text(resident.chain(rows).collect::<String>()));
     }
     let profile = Profile::new(&[("inuse_space", "bytes"), ("inuse_objects", "count")]);
-    let mut profile = profile.taken(SystemTime::now(), Duration::ZERO, None);
+    let mut profile = profile.with_timing(SystemTime::now(), Duration::ZERO, None);
     let number = |count: u64| i64::try_from(count).unwrap_or(i64::MAX);
     for (stack, bytes) in resident {
         profile.add(&stack, vec![number(bytes), 0], None);
     }
-    for (what, count) in rows {
+    for (table, count) in rows {
         profile.add(
-            &[what, "rows of the store"].map(Frame::named),
+            &[table, "rows of the store"].map(Frame::named),
             vec![0, number(count as u64)],
             None,
         );
     }
-    profile.remark("OS-level memory usage, not allocations by function; objects are store rows.");
-    Ok(packed(name, profile.packed().map_err(unprintable)?))
+    profile
+        .add_comment("OS-level memory usage, not allocations by function; objects are store rows.");
+    Ok(attachment(name, profile.encode().map_err(encode_error)?))
 }
 
 /// Resolves posted addresses to symbols. A `GET` only probes for symbol support.
-async fn symbols(call: &Call) -> Result<Reply, Failure> {
-    let mut answer = b"num_symbols: 1\n".to_vec();
+async fn symbols(call: &Call) -> Result<Reply, HttpError> {
+    let mut body = b"num_symbols: 1\n".to_vec();
     if call.method == Method::POST {
         let addresses = String::from_utf8_lossy(call.bytes()?).into_owned();
-        answer.extend(unless_stopping(call, profiles::names(&addresses)).await?);
+        body.extend(unless_stopping(call, profiles::symbolize(&addresses)).await?);
     }
-    Ok(Reply::text(answer))
+    Ok(Reply::text(body))
 }

@@ -3,18 +3,18 @@
 use std::collections::BTreeMap;
 
 use http::Method;
-use model::mesh::discovery_chain::{ChainRequest, NoChain, Overrides, ServiceId};
+use model::mesh::discovery_chain::{ChainError, ChainRequest, Overrides, ServiceId};
 
 use super::ca::require_connect;
-use crate::{call::Call, error::Failure, response::reply::Reply};
+use crate::{call::Call, error::HttpError, response::reply::Reply};
 
-const UNDECODABLE: &str = "Request decoding failed: ";
+const DECODE_FAILED: &str = "Request decoding failed: ";
 
 /// `GET`, `POST /v1/discovery-chain/NAME?compile-dc=`
-pub(super) async fn chain(call: Call) -> Result<Reply, Failure> {
-    let name = call.named("Missing chain name")?;
+pub(super) async fn chain(call: Call) -> Result<Reply, HttpError> {
+    let name = call.required_suffix("Missing chain name")?;
     let overrides = match call.method {
-        Method::POST => call.decode(UNDECODABLE, |fields| {
+        Method::POST => call.decode(DECODE_FAILED, |fields| {
             let overrides = Overrides::read(fields);
             // Consul ignores unknown fields here.
             fields.ignore_others();
@@ -22,7 +22,7 @@ pub(super) async fn chain(call: Call) -> Result<Reply, Failure> {
         })?,
         _ => Overrides::default(),
     };
-    overrides.check().map_err(Failure::bad_request)?;
+    overrides.check().map_err(HttpError::bad_request)?;
     require_connect(&call)?;
     let datacenter = match call.params.get("compile-dc") {
         "" => call.datacenter().clone(),
@@ -31,6 +31,6 @@ pub(super) async fn chain(call: Call) -> Result<Reply, Failure> {
     let service = ServiceId { tenancy: call.tenancy()?, name };
     let query = ChainRequest { service, datacenter, overrides };
     let (chain, meta) = call.read_cacheable(&query).await?.into_parts();
-    let chain = chain.map_err(|problem: NoChain| Failure::internal(problem.to_string()))?;
+    let chain = chain.map_err(|problem: ChainError| HttpError::internal(problem.to_string()))?;
     Ok(call.json(&BTreeMap::from([("Chain", chain)]))?.with_meta(&meta))
 }

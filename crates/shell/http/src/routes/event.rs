@@ -4,21 +4,21 @@ use std::{sync::Arc, time::Duration};
 
 use model::{
     Str, Tenancy, UserEvent,
-    acl::{Access, Names, Resource, Right},
+    acl::{Access, Names, Permission, Resource},
 };
 use server::Identity;
 use tokio::time::{Instant, timeout_at};
 
-use crate::{call::Call, error::Failure, response::reply::Reply};
+use crate::{call::Call, error::HttpError, response::reply::Reply};
 
 /// Default wait time of a blocking query.
-const LONGEST: Duration = Duration::from_secs(600);
+const DEFAULT_WAIT: Duration = Duration::from_secs(600);
 /// The index of an empty list. With 0, clients would poll without blocking.
-const NOTHING: u64 = 1;
+const EMPTY_INDEX: u64 = 1;
 
 /// `PUT /v1/event/fire/NAME`. The body is the payload.
-pub(super) async fn fire(call: Call) -> Result<Reply, Failure> {
-    let name = call.named("Missing name")?;
+pub(super) async fn fire(call: Call) -> Result<Reply, HttpError> {
+    let name = call.required_suffix("Missing name")?;
     call.require_datacenter()?;
     let filter = |name: &str| Str::from(call.params.get(name));
     let event = UserEvent {
@@ -32,20 +32,21 @@ pub(super) async fn fire(call: Call) -> Result<Reply, Failure> {
 
 /// `GET /v1/event/list?name=…`: recent events received by this agent. With `?index=`, blocks until
 /// the index differs.
-pub(super) async fn list(call: Call) -> Result<Reply, Failure> {
+pub(super) async fn list(call: Call) -> Result<Reply, HttpError> {
     let request = call.read_request()?;
-    let deadline = Instant::now() + request.wait_or(LONGEST, call.params.get("wait").is_empty());
+    let deadline =
+        Instant::now() + request.wait_or(DEFAULT_WAIT, call.params.get("wait").is_empty());
     let mut changes = call.api.agent().events().subscribe();
     loop {
         changes.mark_unchanged();
         let identity = call.identity()?;
-        let (events, is_cut) = seen(&call, &identity);
-        let index = events.last().map_or(NOTHING, |event| event.index());
+        let (events, filtered_by_acls) = visible_events(&call, &identity);
+        let index = events.last().map_or(EMPTY_INDEX, |event| event.index());
         let changed = async {
             tokio::select! {
                 _ = changes.changed() => Ok(()),
                 () = identity.changed() => Ok(()),
-                () = call.api.stopping() => Err(Failure::shutting_down()),
+                () = call.api.stopping() => Err(HttpError::shutting_down()),
             }
         };
         if index == request.min_index
@@ -55,24 +56,24 @@ pub(super) async fn list(call: Call) -> Result<Reply, Failure> {
             continue;
         }
         let reply = call.json(&events)?.with_header("x-consul-index", &index.to_string());
-        return Ok(reply.cut_for(&identity, is_cut));
+        return Ok(reply.with_acl_filter_header(&identity, filtered_by_acls));
     }
 }
 
 /// Returns the matching events that the caller may read, and `true` if ACLs removed any.
-fn seen(call: &Call, identity: &Identity) -> (Vec<Arc<UserEvent>>, bool) {
+fn visible_events(call: &Call, identity: &Identity) -> (Vec<Arc<UserEvent>>, bool) {
     let name = call.params.get("name");
     let mut events = call.api.agent().events().recent();
     events.retain(|event| name.is_empty() || *event.name == *name);
-    let all = events.len();
+    let total = events.len();
     events.retain(|event| {
-        identity.allows(&Right {
+        identity.allows(&Permission {
             resource: Resource::Event,
             access: Access::Read,
             names: Names::One(event.name.clone()),
             tenancy: Tenancy::default(),
         })
     });
-    let is_cut = events.len() < all;
-    (events, is_cut)
+    let filtered_by_acls = events.len() < total;
+    (events, filtered_by_acls)
 }

@@ -6,29 +6,29 @@ use std::collections::BTreeSet;
 use model::{
     Caller, Scope, Str, Tenancy,
     config_entry::ExportedServices,
-    tenancy::{ALL_NAMESPACES, covers},
+    tenancy::{ALL_NAMESPACES, namespace_matches},
 };
 use server::RpcQuery;
 use state::{exports::Exported, query};
 
 use crate::{
     call::Call,
-    error::Failure,
+    error::HttpError,
     response::{meta::Meta, reply::Reply},
     shape::{imported_service::ImportedService, ui_service::ServiceRow},
 };
 
 /// `/v1/exported-services`
-pub(super) async fn exported(call: Call) -> Result<Reply, Failure> {
+pub(super) async fn exported(call: Call) -> Result<Reply, HttpError> {
     let (exported, meta) = read(&call, |partition| query::ExportedServices { partition }).await?;
     Ok(call.json(&exported)?.with_meta(&meta))
 }
 
 /// `/v1/internal/ui/exported-services?peer=NAME`
-pub(super) async fn to_peer(call: Call) -> Result<Reply, Failure> {
+pub(super) async fn to_peer(call: Call) -> Result<Reply, HttpError> {
     let peer = call.peer();
     if peer.is_empty() {
-        return Err(Failure::internal("must provide PeerName"));
+        return Err(HttpError::internal("must provide PeerName"));
     }
     let query = |partition| query::ExportedToPeer { partition, peer: peer.into() };
     let (exported, meta) = read(&call, query).await?;
@@ -39,51 +39,51 @@ pub(super) async fn to_peer(call: Call) -> Result<Reply, Failure> {
 
 /// Returns warnings for the exports of a newly written entry that have no effect yet. Read errors
 /// are ignored, since the write has succeeded.
-pub(super) async fn without_effect(call: &Call, entry: &ExportedServices) -> Vec<String> {
+pub(super) async fn no_effect_warnings(call: &Call, entry: &ExportedServices) -> Vec<String> {
     let partition = entry.tenancy.partition().clone();
     let queries = (
         query::ServiceList { scope: Scope::local(&partition), namespace: ALL_NAMESPACES.into() },
         query::PeeringList { partition },
     );
     let Ok(request) = call.read_request() else { return Vec::new() };
-    let Ok(read) = call.ask(&queries, request.at_once()).await else { return Vec::new() };
+    let Ok(read) = call.query(&queries, request.non_blocking()).await else { return Vec::new() };
     let ((services, peerings), meta) = read.into_parts();
     // Do not report objects as missing when ACLs may have hidden them.
-    if meta.is_cut {
+    if meta.filtered_by_acls {
         return Vec::new();
     }
     let services: Vec<&str> = services.keys().map(|name| &**name).collect();
     let peers: Vec<&str> = peerings.iter().map(|stored| &*stored.peering.name).collect();
-    entry.without_effect(&services, &peers)
+    entry.ineffective_exports(&services, &peers)
 }
 
 /// Reads the exports of the partition, or with `?ns=` of one namespace.
 async fn read<Q: RpcQuery<Output = Vec<Exported>>>(
     call: &Call,
     query: impl FnOnce(Str) -> Q,
-) -> Result<(Vec<Exported>, Meta), Failure> {
+) -> Result<(Vec<Exported>, Meta), HttpError> {
     let Tenancy { partition, namespace } = call.scope().partition_wide()?;
     let (mut exported, meta) = call.read(&query(partition)).await?.into_parts();
-    exported.retain(|service| covers(&namespace, &service.namespace));
+    exported.retain(|service| namespace_matches(&namespace, &service.namespace));
     Ok((exported, meta))
 }
 
 /// `/v1/imported-services`: the services imported from all peers, excluding proxies and gateways,
 /// sorted by service and peer. The format is the one that Consul's latest client expects.
-pub(super) async fn imported(call: Call) -> Result<Reply, Failure> {
+pub(super) async fn imported(call: Call) -> Result<Reply, HttpError> {
     call.cluster().require_peering()?;
     let Tenancy { partition, namespace } = call.scope().partition_wide()?;
     let query = query::AllImportedInstances { partition: partition.clone(), namespace };
     let (instances, meta) = call.read(&query).await?.into_parts();
     // Read as the agent: access to an imported service includes knowing its peer.
     let query = query::PeeringList { partition: partition.clone() };
-    let read = call.ask_as(&Caller::Agent, &query, call.read_request()?.at_once()).await?;
+    let read = call.query_as(&Caller::Agent, &query, call.read_request()?.non_blocking()).await?;
     let (peers, _) = read.into_parts();
     let mut rows: BTreeSet<ImportedService> = BTreeSet::new();
     for instance in instances {
         let name = &instance.service.peer_name;
-        let mut known = peers.iter().map(|stored| &stored.peering);
-        let peer = known.find(|peer| peer.name.eq_ignore_ascii_case(name));
+        let mut peerings = peers.iter().map(|stored| &stored.peering);
+        let peer = peerings.find(|peer| peer.name.eq_ignore_ascii_case(name));
         if let Some(peer) = peer.filter(|_| instance.service.kind.is_empty()) {
             rows.insert(ImportedService {
                 service: instance.service.service.clone(),

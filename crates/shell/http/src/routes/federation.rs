@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use http::StatusCode;
 use model::{
     CheckServiceNode, Scope, Str, Tenancy, Timestamp,
-    acl::{Access, Resource, Right},
+    acl::{Access, Permission, Resource},
     catalog::MESH_GATEWAY,
 };
 use serde::Serialize;
@@ -15,7 +15,7 @@ use state::query;
 
 use crate::{
     call::Call,
-    error::Failure,
+    error::HttpError,
     response::{meta::Meta, reply::Reply},
 };
 
@@ -33,15 +33,15 @@ struct FederationState {
 }
 
 /// `GET /v1/internal/federation-states`
-pub(super) async fn all(call: Call) -> Result<Reply, Failure> {
-    let (state, meta) = own(&call).await?;
+pub(super) async fn list(call: Call) -> Result<Reply, HttpError> {
+    let (state, meta) = local_state(&call).await?;
     Ok(call.json(&[state])?.with_meta(&meta))
 }
 
 /// `GET /v1/internal/federation-state/DATACENTER`
-pub(super) async fn one(call: Call) -> Result<Reply, Failure> {
-    let name = call.named("Missing datacenter name")?;
-    let (state, meta) = own(&call).await?;
+pub(super) async fn get(call: Call) -> Result<Reply, HttpError> {
+    let name = call.required_suffix("Missing datacenter name")?;
+    let (state, meta) = local_state(&call).await?;
     let reply = match name.eq_ignore_ascii_case(call.datacenter()) {
         true => call.json(&json!({"State": state}))?,
         false => Reply::bare(StatusCode::NOT_FOUND),
@@ -51,16 +51,18 @@ pub(super) async fn one(call: Call) -> Result<Reply, Failure> {
 
 /// `GET /v1/internal/federation-states/mesh-gateways`: gateways by datacenter, omitting datacenters
 /// that have none.
-pub(super) async fn gateways(call: Call) -> Result<Reply, Failure> {
+pub(super) async fn gateways(call: Call) -> Result<Reply, HttpError> {
     let (gateways, meta) = read(&call).await?;
-    let by_datacenter: BTreeMap<&Str, Vec<CheckServiceNode>> =
-        [(call.datacenter(), gateways)].into_iter().filter(|(_, all)| !all.is_empty()).collect();
+    let by_datacenter: BTreeMap<&Str, Vec<CheckServiceNode>> = [(call.datacenter(), gateways)]
+        .into_iter()
+        .filter(|(_, instances)| !instances.is_empty())
+        .collect();
     Ok(call.json(&by_datacenter)?.with_meta(&meta))
 }
 
-async fn own(call: &Call) -> Result<(FederationState, Meta), Failure> {
-    let right = Right::to_all(Resource::Operator, Access::Read, &Tenancy::default());
-    call.cluster().require(&call.caller, &right)?;
+async fn local_state(call: &Call) -> Result<(FederationState, Meta), HttpError> {
+    let permission = Permission::unnamed(Resource::Operator, Access::Read, &Tenancy::default());
+    call.cluster().require(&call.caller, &permission)?;
     let (mesh_gateways, meta) = read(call).await?;
     let state = FederationState {
         datacenter: call.datacenter().clone(),
@@ -73,7 +75,7 @@ async fn own(call: &Call) -> Result<(FederationState, Meta), Failure> {
     Ok((state, meta))
 }
 
-async fn read(call: &Call) -> Result<(Vec<CheckServiceNode>, Meta), Failure> {
+async fn read(call: &Call) -> Result<(Vec<CheckServiceNode>, Meta), HttpError> {
     let query = query::InstancesOfKind { scope: Scope::default(), kind: MESH_GATEWAY.into() };
     Ok(call.read(&query).await?.into_parts())
 }

@@ -9,8 +9,8 @@ use model::{
 
 use crate::{
     call::Call,
-    error::Failure,
-    request::{decode::intention::Body, tenancy::Place},
+    error::HttpError,
+    request::{decode::intention::Body, tenancy::NameSource},
 };
 
 /// The config entry kind that stores intentions.
@@ -18,17 +18,17 @@ pub(super) const KIND: &str = "service-intentions";
 
 /// The source and destination of an intention.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Ends {
+pub(super) struct IntentionPair {
     pub(super) caller: Caller,
     pub(super) destination: Service,
 }
 
-impl Ends {
+impl IntentionPair {
     /// Parses `?source=` and `?destination=`.
-    pub(super) fn of(call: &Call) -> Result<Self, Failure> {
+    pub(super) fn from_query(call: &Call) -> Result<Self, HttpError> {
         let required = |name: &str| {
             let text =
-                || Failure::bad_request(format!("required query parameter '{name}' not set"));
+                || HttpError::bad_request(format!("required query parameter '{name}' not set"));
             call.params.value(name).ok_or_else(text)
         };
         let (source, destination) = (required("source")?, required("destination")?);
@@ -38,41 +38,44 @@ impl Ends {
 
     /// Reads the source and destination from a body. An omitted partition or namespace defaults to
     /// that of the request.
-    pub(super) fn in_body(call: &Call, body: &Body) -> Result<Self, Failure> {
+    pub(super) fn from_body(call: &Call, body: &Body) -> Result<Self, HttpError> {
         let source = body.source_parts();
         let caller = match &*body.peer {
             "" => {
-                let tenancy = call.scope().tenancy_of_parts(source, true)?;
+                let tenancy = call.scope().tenancy_from_parts(source, true)?;
                 let service = Service { name: body.source.clone(), tenancy };
                 Caller { peer: "".into(), service }
             }
             peer => {
                 let [_, (_, namespace)] = source;
-                of_peer(peer, namespace, &body.source)
+                peer_caller(peer, namespace, &body.source)
             }
         };
-        let tenancy = call.scope().tenancy_of_parts(body.destination_parts(), false)?;
+        let tenancy = call.scope().tenancy_from_parts(body.destination_parts(), false)?;
         Ok(Self { caller, destination: Service { name: body.destination.clone(), tenancy } })
     }
 }
 
 /// Parses `?source=`: a service name, optionally prefixed by `peer:NAME/`. With `allow_wildcard`,
 /// the namespace may be `*`.
-pub(super) fn caller(call: &Call, source: &str, any: bool) -> Result<Caller, Failure> {
+pub(super) fn caller(call: &Call, source: &str, allow_wildcard: bool) -> Result<Caller, HttpError> {
     match source.strip_prefix("peer:").and_then(|rest| rest.split_once('/')) {
         // An empty peer would otherwise select the local service.
         Some(("", _)) => {
-            Err(Failure::bad_request("the peer in \"source\" is empty; write peer:NAME/service"))
+            Err(HttpError::bad_request("the peer in \"source\" is empty; write peer:NAME/service"))
         }
         Some((peer, rest)) => {
-            let Parts { name, namespace, .. } = Parts::of("source", rest)?;
-            Ok(of_peer(peer, namespace, name))
+            let QualifiedName { name, namespace, .. } = QualifiedName::parse("source", rest)?;
+            Ok(peer_caller(peer, namespace, name))
         }
-        None => Ok(Caller { peer: "".into(), service: service(call, "source", source, any)? }),
+        None => Ok(Caller {
+            peer: "".into(),
+            service: service(call, "source", source, allow_wildcard)?,
+        }),
     }
 }
 
-fn of_peer(peer: &str, namespace: &str, name: &str) -> Caller {
+fn peer_caller(peer: &str, namespace: &str, name: &str) -> Caller {
     let namespace: Str = if namespace.is_empty() { DEFAULT } else { namespace }.into();
     let tenancy = Tenancy { namespace, ..Tenancy::default() };
     Caller { peer: peer.into(), service: Service { name: name.into(), tenancy } }
@@ -83,10 +86,10 @@ pub(super) fn service(
     call: &Call,
     parameter: &'static str,
     text: &str,
-    any: bool,
-) -> Result<Service, Failure> {
+    allow_wildcard: bool,
+) -> Result<Service, HttpError> {
     if let Some((peer, _)) = text.strip_prefix("peer:").and_then(|rest| rest.split_once('/')) {
-        return Err(Failure::bad_request(match parameter {
+        return Err(HttpError::bad_request(match parameter {
             "destination" => format!(
                 "destination {text:?} is a service of peer {peer:?}, and that cluster decides who may call it; manage and check its intentions there"
             ),
@@ -95,27 +98,29 @@ pub(super) fn service(
             ),
         }));
     }
-    let Parts { name, namespace, partition } = Parts::of(parameter, text)?;
-    let place = Place::Query(parameter);
-    let tenancy = call.scope().tenancy_of_parts([(place, partition), (place, namespace)], any)?;
+    let QualifiedName { name, namespace, partition } = QualifiedName::parse(parameter, text)?;
+    let origin = NameSource::Query(parameter);
+    let tenancy = call
+        .scope()
+        .tenancy_from_parts([(origin, partition), (origin, namespace)], allow_wildcard)?;
     Ok(Service { name: name.into(), tenancy })
 }
 
 /// `name`, `namespace/name` or `partition/namespace/name`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Parts<'t> {
+struct QualifiedName<'t> {
     name: &'t str,
     namespace: &'t str,
     partition: &'t str,
 }
 
-impl<'t> Parts<'t> {
-    fn of(parameter: &str, text: &'t str) -> Result<Self, Failure> {
+impl<'t> QualifiedName<'t> {
+    fn parse(parameter: &str, text: &'t str) -> Result<Self, HttpError> {
         let mut parts = text.rsplit('/');
         let mut next = || parts.next().unwrap_or_default();
         let (name, namespace, partition) = (next(), next(), next());
         if parts.next().is_some() || name.is_empty() {
-            return Err(Failure::bad_request(format!(
+            return Err(HttpError::bad_request(format!(
                 "{parameter:?} query parameter must be of the form [[partition/]namespace/]service"
             )));
         }
@@ -125,19 +130,24 @@ impl<'t> Parts<'t> {
 
 #[cfg(test)]
 mod tests {
-    use super::Parts;
+    use super::QualifiedName;
 
     #[test]
     fn parses_names_with_one_to_three_parts() {
         let parts = |text| {
-            let Parts { name, namespace, partition } = Parts::of("source", text).unwrap();
+            let QualifiedName { name, namespace, partition } =
+                QualifiedName::parse("source", text).unwrap();
             (partition, namespace, name)
         };
         assert_eq!(parts("web"), ("", "", "web"));
         assert_eq!(parts("n/web"), ("", "n", "web"));
         assert_eq!(parts("p/n/web"), ("p", "n", "web"));
         for text in ["a/b/c/web", "default/"] {
-            assert_eq!(Parts::of("source", text).unwrap_err().status.as_u16(), 400, "{text}");
+            assert_eq!(
+                QualifiedName::parse("source", text).unwrap_err().status.as_u16(),
+                400,
+                "{text}"
+            );
         }
     }
 }

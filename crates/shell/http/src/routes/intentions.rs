@@ -7,7 +7,7 @@ use http::Method;
 use mesh::DefaultPolicy;
 use model::{
     Str, Tenancy,
-    acl::{Access, Resource, Right},
+    acl::{Access, Permission, Resource},
     intention::{self, Service, by_precedence, sorted, unsorted},
 };
 use server::RpcQuery;
@@ -20,58 +20,58 @@ use super::{
 };
 use crate::{
     call::Call,
-    error::Failure,
+    error::HttpError,
     filter::fields::INTENTION,
     intention_policy,
     request::read_options::ReadRequest,
     response::{meta::Meta, reply::Reply},
-    shape::{intention::Intention, intention_check::CheckAnswer},
+    shape::{intention::Intention, intention_check::IntentionCheckResponse},
 };
 
 /// `GET`, `POST /v1/connect/intentions`
-pub(super) async fn all(call: Call) -> Result<Reply, Failure> {
+pub(super) async fn all(call: Call) -> Result<Reply, HttpError> {
     require_connect(&call)?;
     if call.method == Method::POST { create(call).await } else { list(call).await }
 }
 
-async fn list(call: Call) -> Result<Reply, Failure> {
-    let query = query::IntentionList { tenancy: call.scope().listed_tenancy()? };
+async fn list(call: Call) -> Result<Reply, HttpError> {
+    let query = query::IntentionList { tenancy: call.scope().tenancy_for_list()? };
     let (entries, meta) = call.read(&query).await?.into_parts();
     let all = by_precedence(entries.iter().map(|entry| &**entry));
-    let printed: Vec<Intention> = all.iter().map(Intention::from).collect();
-    let intentions = call.filtered(printed, INTENTION).await?;
+    let rows: Vec<Intention> = all.iter().map(Intention::from).collect();
+    let intentions = call.filtered(rows, INTENTION).await?;
     Ok(call.json(&intentions)?.with_meta(&meta))
 }
 
 /// `/v1/connect/intentions/match?by=source|destination&name=NAME…`
-pub(super) async fn matching(call: Call) -> Result<Reply, Failure> {
+pub(super) async fn matching(call: Call) -> Result<Reply, HttpError> {
     require_connect(&call)?;
     let by_source = match call.params.get("by") {
         "source" => true,
         "destination" => false,
-        "" => return Err(Failure::internal("required query parameter 'by' not set")),
+        "" => return Err(HttpError::internal("required query parameter 'by' not set")),
         _ => {
             let text = "'by' parameter must be one of 'source' or 'destination'";
-            return Err(Failure::internal(text));
+            return Err(HttpError::internal(text));
         }
     };
     let names: Vec<&str> = call.params.all("name").collect();
     if names.is_empty() {
-        return Err(Failure::internal("required query parameter 'name' not set"));
+        return Err(HttpError::internal("required query parameter 'name' not set"));
     }
     let services: Vec<Service> = names
         .iter()
         .map(|name| service(&call, "name", name, true))
-        .collect::<Result<_, Failure>>()?;
+        .collect::<Result<_, HttpError>>()?;
     for Service { name, tenancy } in &services {
-        let right = Right::to(Resource::Intention, Access::Read, tenancy, name);
-        call.cluster().require(&call.caller, &right)?;
+        let permission = Permission::named(Resource::Intention, Access::Read, tenancy, name);
+        call.cluster().require(&call.caller, &permission)?;
     }
-    let partition = only_partition(&services)?;
+    let partition = single_partition(&services)?;
     let key = ("match", by_source, &services);
     let (entries, meta) = match by_source {
         true => {
-            let query = query::IntentionList { tenancy: Tenancy::everywhere(&partition) };
+            let query = query::IntentionList { tenancy: Tenancy::all_namespaces(&partition) };
             read_matches(&call, &query, key).await?
         }
         false => {
@@ -80,47 +80,47 @@ pub(super) async fn matching(call: Call) -> Result<Reply, Failure> {
         }
     };
     let matches = |service: &Service| -> Vec<Intention> {
-        let fits = |one: &intention::Intention<'_>| match by_source {
-            true => one.is_from(service),
-            false => one.is_to(service),
+        let is_match = |item: &intention::Intention<'_>| match by_source {
+            true => item.is_from(service),
+            false => item.is_to(service),
         };
         let all = unsorted(entries.iter().map(|entry| &**entry));
-        sorted(all.filter(fits)).iter().map(Intention::from).collect()
+        sorted(all.filter(is_match)).iter().map(Intention::from).collect()
     };
-    let answer: BTreeMap<&str, Vec<Intention>> =
+    let by_name: BTreeMap<&str, Vec<Intention>> =
         names.into_iter().zip(&services).map(|(name, service)| (name, matches(service))).collect();
-    Ok(call.json(&answer)?.with_meta(&meta))
+    Ok(call.json(&by_name)?.with_meta(&meta))
 }
 
-fn only_partition(services: &[Service]) -> Result<Str, Failure> {
+fn single_partition(services: &[Service]) -> Result<Str, HttpError> {
     let mut partitions: Vec<&Str> =
         services.iter().map(|service| &service.tenancy.partition).collect();
     partitions.dedup();
     match *partitions {
-        [one] => Ok(one.clone()),
-        _ => Err(Failure::bad_request("'name' parameters must name services of one partition")),
+        [item] => Ok(item.clone()),
+        _ => Err(HttpError::bad_request("'name' parameters must name services of one partition")),
     }
 }
 
 /// `/v1/connect/intentions/check?source=NAME&destination=NAME`. The source may be `peer:PEER/NAME`.
 /// With `&explain`, the response includes the reason.
-pub(super) async fn check(call: Call) -> Result<Reply, Failure> {
+pub(super) async fn check(call: Call) -> Result<Reply, HttpError> {
     require_connect(&call)?;
     let required = |name: &'static str| {
-        let missing = || Failure::internal(format!("required query parameter '{name}' not set"));
+        let missing = || HttpError::internal(format!("required query parameter '{name}' not set"));
         call.params.value(name).ok_or_else(missing)
     };
     let source = caller(&call, required("source")?, false)?;
     let destination = service(&call, "destination", required("destination")?, false)?;
     let kind = call.params.get("source-type");
     if !matches!(kind, "" | "consul") {
-        return Err(Failure::internal(format!("unsupported SourceType: {kind:?}")));
+        return Err(HttpError::internal(format!("unsupported SourceType: {kind:?}")));
     }
-    let (callers, _) = callers(&call, destination, call.read_request()?.at_once()).await?;
+    let (callers, _) = callers(&call, destination, call.read_request()?.non_blocking()).await?;
     let decision = callers.decide(&source, default_policy(&call));
     call.json(&match call.flag("explain")? {
-        true => CheckAnswer::explained(decision, &source, &callers),
-        false => CheckAnswer::of(&decision),
+        true => IntentionCheckResponse::explained(decision, &source, &callers),
+        false => IntentionCheckResponse::new(&decision),
     })
 }
 
@@ -129,8 +129,8 @@ pub(super) async fn callers(
     call: &Call,
     service: Service,
     request: ReadRequest,
-) -> Result<(Arc<mesh::Callers>, Meta), Failure> {
-    Ok(call.ask(&mesh::CallersQuery { service }, request).await?.into_parts())
+) -> Result<(Arc<mesh::InboundPolicy>, Meta), HttpError> {
+    Ok(call.query(&mesh::CallersQuery { service }, request).await?.into_parts())
 }
 
 /// `cache_key` identifies the request for `?cached`.
@@ -138,15 +138,15 @@ async fn read_matches<Q: RpcQuery>(
     call: &Call,
     query: &Q,
     cache_key: impl Hash,
-) -> Result<(Q::Output, Meta), Failure> {
+) -> Result<(Q::Output, Meta), HttpError> {
     let read = match call.read_request()?.cached {
         true => call.read_cached(query, cache_key).await?,
-        false => call.read_telling(query).await?,
+        false => call.read_with_consistency(query).await?,
     };
     Ok(read.into_parts())
 }
 
 /// Returns the policy that applies when no intention matches.
 pub(super) fn default_policy(call: &Call) -> DefaultPolicy {
-    intention_policy::of(call.api.agent())
+    intention_policy::effective(call.api.agent())
 }

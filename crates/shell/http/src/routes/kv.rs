@@ -5,18 +5,18 @@ use model::{KvEntry, Str, Tenancy};
 use state::{Command, query};
 
 use crate::{
-    call::Call, error::Failure, request::body::Received, response::reply::Reply,
+    call::Call, error::HttpError, request::body::ReceivedBody, response::reply::Reply,
     uri::percent::encode_query,
 };
 
-const LIMIT: &str = "kv_max_value_size";
+const LIMIT_SETTING: &str = "kv_max_value_size";
 
 /// Handles a request for one key or a key prefix.
-pub(super) async fn key(call: Call) -> Result<Reply, Failure> {
-    if let Some(clean) = &call.clean
+pub(super) async fn key(call: Call) -> Result<Reply, HttpError> {
+    if let Some(clean) = &call.redirect_to
         && !is_stored(&call).await?
     {
-        return Ok(Reply::moved(clean));
+        return Ok(Reply::redirect(clean));
     }
     match call.method {
         Method::GET if call.params.has("keys") => keys(&call).await,
@@ -28,14 +28,14 @@ pub(super) async fn key(call: Call) -> Result<Reply, Failure> {
 
 /// Returns `true` if data exists under a non-canonical path such as `a//b`. Earlier releases stored
 /// such keys, and they must stay reachable.
-async fn is_stored(call: &Call) -> Result<bool, Failure> {
-    let (tenancy, written) = (call.tenancy()?, Str::from(&*call.rest));
+async fn is_stored(call: &Call) -> Result<bool, HttpError> {
+    let (tenancy, raw_key) = (call.tenancy()?, Str::from(&*call.path_suffix));
     let is_stored = if call.params.has("recurse") || call.params.has("keys") {
-        let read = call.read_now(&query::KvList { tenancy, prefix: written }).await;
-        read.map(|read| !read.answer.value().is_empty())
+        let read = call.read_now(&query::KvList { tenancy, prefix: raw_key }).await;
+        read.map(|read| !read.result.value().is_empty())
     } else {
-        let read = call.read_now(&query::KvGet { tenancy, key: written }).await;
-        read.map(|read| read.answer.value().is_some())
+        let read = call.read_now(&query::KvGet { tenancy, key: raw_key }).await;
+        read.map(|read| read.result.value().is_some())
     };
     // Skip the redirect, so that the handler reports the permission error.
     match is_stored {
@@ -44,10 +44,10 @@ async fn is_stored(call: &Call) -> Result<bool, Failure> {
     }
 }
 
-async fn get(call: &Call) -> Result<Reply, Failure> {
+async fn get(call: &Call) -> Result<Reply, HttpError> {
     let tenancy = call.tenancy()?;
     if call.params.has("recurse") {
-        let query = query::KvList { tenancy, prefix: call.rest.as_str().into() };
+        let query = query::KvList { tenancy, prefix: call.path_suffix.as_str().into() };
         let (entries, meta) = call.read(&query).await?.into_parts();
         let reply = match entries.is_empty() {
             true => Reply::bare(StatusCode::NOT_FOUND),
@@ -64,8 +64,8 @@ async fn get(call: &Call) -> Result<Reply, Failure> {
     Ok(reply.with_meta(&meta))
 }
 
-async fn keys(call: &Call) -> Result<Reply, Failure> {
-    let prefix = call.rest.as_str();
+async fn keys(call: &Call) -> Result<Reply, HttpError> {
+    let prefix = call.path_suffix.as_str();
     // Early Consul releases misspelled the parameter, and some scripts still do.
     let separator = call.params.value("separator").or_else(|| call.params.value("seperator"));
     let query = query::KvListKeys {
@@ -84,14 +84,16 @@ async fn keys(call: &Call) -> Result<Reply, Failure> {
     Ok(reply.with_meta(&meta))
 }
 
-async fn put(call: Call) -> Result<Reply, Failure> {
+async fn put(call: Call) -> Result<Reply, HttpError> {
     let key = name(&call)?;
-    refuse_conflicts(&call, &["cas", "acquire", "release"])?;
+    reject_conflicts(&call, &["cas", "acquire", "release"])?;
     call.require_datacenter()?;
-    let (flags, cas) = (call.number("flags")?.unwrap_or_default(), call.number("cas")?);
+    let (flags, cas) = (call.number_param("flags")?.unwrap_or_default(), call.number_param("cas")?);
     let value = match &call.body {
-        Received::Whole(bytes) => bytes.to_vec(),
-        Received::TooLarge { size, limit } => return Err(Failure::too_large(*size, *limit, LIMIT)),
+        ReceivedBody::Complete(bytes) => bytes.to_vec(),
+        ReceivedBody::TooLarge { size, limit } => {
+            return Err(HttpError::too_large(*size, *limit, LIMIT_SETTING));
+        }
     };
     let Tenancy { partition, namespace } = call.tenancy()?;
     let session = call.params.value("acquire").unwrap_or_else(|| call.params.get("release"));
@@ -113,33 +115,33 @@ async fn put(call: Call) -> Result<Reply, Failure> {
     } else {
         Command::KvPut { entry, cas }
     };
-    written(&call, command).await
+    apply(&call, command).await
 }
 
-async fn delete(call: &Call) -> Result<Reply, Failure> {
-    refuse_conflicts(call, &["recurse", "cas"])?;
+async fn delete(call: &Call) -> Result<Reply, HttpError> {
+    reject_conflicts(call, &["recurse", "cas"])?;
     call.require_datacenter()?;
     let recurse = call.params.has("recurse");
-    let key = if recurse { call.rest.as_str().into() } else { name(call)? };
-    let cas = call.number("cas")?;
-    written(call, Command::KvDelete { tenancy: call.tenancy()?, key, cas, recurse }).await
+    let key = if recurse { call.path_suffix.as_str().into() } else { name(call)? };
+    let cas = call.number_param("cas")?;
+    apply(call, Command::KvDelete { tenancy: call.tenancy()?, key, cas, recurse }).await
 }
 
-async fn written(call: &Call, command: Command) -> Result<Reply, Failure> {
+async fn apply(call: &Call, command: Command) -> Result<Reply, HttpError> {
     call.json(&call.command(command).await?.is_done())
 }
 
-fn name(call: &Call) -> Result<Str, Failure> {
-    call.named("Missing key name")
+fn name(call: &Call) -> Result<Str, HttpError> {
+    call.required_suffix("Missing key name")
 }
 
 /// Rejects a request with more than one of these parameters.
-fn refuse_conflicts(call: &Call, names: &[&str]) -> Result<(), Failure> {
+fn reject_conflicts(call: &Call, names: &[&str]) -> Result<(), HttpError> {
     if names.iter().filter(|name| call.params.has(name)).count() < 2 {
         return Ok(());
     }
     let pair = |name: &&str| format!("{name}={}", encode_query(call.params.get(name)));
-    let shown = call.params.names();
-    let shown = shown.iter().filter(|name| names.contains(name)).map(pair).collect::<Vec<_>>();
-    Err(Failure::bad_request(format!("Conflicting flags: {}\n", shown.join("&"))))
+    let present = call.params.names();
+    let present = present.iter().filter(|name| names.contains(name)).map(pair).collect::<Vec<_>>();
+    Err(HttpError::bad_request(format!("Conflicting flags: {}\n", present.join("&"))))
 }

@@ -3,27 +3,27 @@
 use model::{Tenancy, intention::Service};
 
 use super::ca::require_connect;
-use crate::{call::Call, error::Failure, response::reply::Reply, shape::leaf::ServiceLeaf};
+use crate::{call::Call, error::HttpError, response::reply::Reply, shape::leaf::ServiceLeaf};
 
 /// Returns the leaf certificate. With `?index=`, blocks until it is replaced.
-pub(super) async fn leaf(call: Call) -> Result<Reply, Failure> {
+pub(super) async fn leaf(call: Call) -> Result<Reply, HttpError> {
     require_connect(&call)?;
-    let name = call.named("Missing service name")?;
+    let name = call.required_suffix("Missing service name")?;
     let request = call.read_request()?;
     let tenancy = Tenancy {
-        partition: call.scope().own_partition(),
+        partition: call.scope().agent_partition(),
         namespace: call.scope().one_local_namespace()?,
     };
     let service = Service { name, tenancy };
-    let cached = call.api.questions().lookup(("leaf", &service));
-    let leaves = call.api.agent().leaves();
+    let cached = call.api.cached_queries().lookup(("leaf", &service));
+    let leaf_cache = call.api.agent().leaf_certs();
     let leaf = match request.min_index {
-        0 => leaves.get(&call.caller, &service).await?,
+        0 => leaf_cache.get(&call.caller, &service).await?,
         index => {
             let wait = request.options(rand::random()).wait;
             tokio::select! {
-                leaf = leaves.get_after(&call.caller, &service, index, wait) => leaf?,
-                () = call.api.stopping() => return Err(Failure::shutting_down()),
+                leaf = leaf_cache.get_after(&call.caller, &service, index, wait) => leaf?,
+                () = call.api.stopping() => return Err(HttpError::shutting_down()),
             }
         }
     };

@@ -3,52 +3,53 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use agent::Act;
+use agent::AgentAction;
 use state::Command;
 use tokio::net::lookup_host;
 
-use crate::{call::Call, error::Failure, response::reply::Reply};
+use crate::{call::Call, error::HttpError, response::reply::Reply};
 
 /// `PUT /v1/agent/join/ADDRESS`, optionally with `?wan=1`. Succeeds only for this agent's own
 /// address.
-pub(super) async fn join(call: Call) -> Result<Reply, Failure> {
-    call.permit(Act::Steer)?;
+pub(super) async fn join(call: Call) -> Result<Reply, HttpError> {
+    call.authorize(AgentAction::WriteAgent)?;
     let config = call.api.agent().config();
     let cluster = &config.cluster;
-    let own = match call.params.value("wan") {
+    let local = match call.params.value("wan") {
         Some(_) => [cluster.serf_wan_bind, cluster.serf_wan_advertise],
         None => [Some(cluster.serf_lan_bind), Some(cluster.serf_lan_advertise)],
     };
-    let own: Vec<SocketAddr> = own.into_iter().flatten().collect();
+    let local: Vec<SocketAddr> = local.into_iter().flatten().collect();
     let failed = |problem: String| {
-        Failure::internal(format!("1 error occurred:\n\t* Failed to {problem}\n\n"))
+        HttpError::internal(format!("1 error occurred:\n\t* Failed to {problem}\n\n"))
     };
-    let asked = &*call.rest;
-    let found = match own.first() {
-        Some(first) => resolved(asked, first.port()).await,
+    let target = &*call.path_suffix;
+    let found = match local.first() {
+        Some(first) => resolve(target, first.port()).await,
         None => Ok(Vec::new()),
     };
-    let found = found.map_err(|error| failed(format!("resolve {asked}: {error}")))?;
+    let found = found.map_err(|error| failed(format!("resolve {target}: {error}")))?;
     let machine = agent::machine_addresses();
-    let is_own = |address: &SocketAddr| own.iter().any(|own| reaches(*address, *own, &machine));
-    if found.iter().any(is_own) {
-        return Ok(Reply::done());
+    let is_self =
+        |address: &SocketAddr| local.iter().any(|local| reaches(*address, *local, &machine));
+    if found.iter().any(is_self) {
+        return Ok(Reply::empty_ok());
     }
-    Err(failed(format!("join {asked}: this version cannot form a cluster with other agents")))
+    Err(failed(format!("join {target}: this version cannot form a cluster with other agents")))
 }
 
 /// Returns `true` if `address` reaches a socket bound to `local`, on a machine with these IP
 /// addresses.
-fn reaches(address: SocketAddr, own: SocketAddr, machine: &[IpAddr]) -> bool {
-    let (ip, bound) = (address.ip().to_canonical(), own.ip().to_canonical());
+fn reaches(address: SocketAddr, local: SocketAddr, machine: &[IpAddr]) -> bool {
+    let (ip, bound) = (address.ip().to_canonical(), local.ip().to_canonical());
     // `::` accepts both families, `0.0.0.0` only IPv4.
     let covers = bound.is_unspecified() && (bound.is_ipv6() || ip.is_ipv4());
     let is_local = ip.is_loopback() || machine.contains(&ip);
-    address.port() == own.port() && (ip == bound || (covers && is_local))
+    address.port() == local.port() && (ip == bound || (covers && is_local))
 }
 
 /// Resolves `host`, `host:port` or an IP address, with `port` as the default port.
-async fn resolved(text: &str, port: u16) -> std::io::Result<Vec<SocketAddr>> {
+async fn resolve(text: &str, port: u16) -> std::io::Result<Vec<SocketAddr>> {
     if let Ok(ip) = text.parse() {
         return Ok(vec![SocketAddr::new(ip, port)]);
     }
@@ -59,25 +60,24 @@ async fn resolved(text: &str, port: u16) -> std::io::Result<Vec<SocketAddr>> {
 
 /// `PUT /v1/agent/force-leave/NODE`: removes a failed member, that is, a restored node that has not
 /// rejoined. Has no effect on this agent, which is alive.
-pub(super) async fn force_leave(call: Call) -> Result<Reply, Failure> {
-    call.permit(Act::Expel)?;
+pub(super) async fn force_leave(call: Call) -> Result<Reply, HttpError> {
+    call.authorize(AgentAction::ForceLeave)?;
     let node = call.api.agent().local().node();
     let name = &*node.node;
-    let asked = call.rest.as_str();
-    let in_wide_area =
-        asked.strip_suffix(&*node.datacenter).and_then(|name| name.strip_suffix('.'));
-    let wide = call.params.has("wan");
-    if in_wide_area == Some(name) || (!wide && asked == name) {
-        return Ok(Reply::done());
+    let target = call.path_suffix.as_str();
+    let wan_name = target.strip_suffix(&*node.datacenter).and_then(|name| name.strip_suffix('.'));
+    let is_wan = call.params.has("wan");
+    if wan_name == Some(name) || (!is_wan && target == name) {
+        return Ok(Reply::empty_ok());
     }
-    if !wide {
-        let command = Command::NodeForceLeave { partition: call.partition()?, node: asked.into() };
+    if !is_wan {
+        let command = Command::NodeForceLeave { partition: call.partition()?, node: target.into() };
         if call.command(command).await?.is_done() {
-            return Ok(Reply::done());
+            return Ok(Reply::empty_ok());
         }
     }
-    let shown = if wide { "" } else { asked };
-    Err(Failure::internal(format!("agent: No node found with name '{shown}'")))
+    let reported_name = if is_wan { "" } else { target };
+    Err(HttpError::internal(format!("agent: No node found with name '{reported_name}'")))
 }
 
 #[cfg(test)]
@@ -87,7 +87,7 @@ mod tests {
     #[test]
     fn wildcard_bind_covers_only_local_addresses() {
         let machine = ["192.0.2.1".parse().unwrap()];
-        for (address, own, expected) in [
+        for (address, local, expected) in [
             ("192.0.2.1:8301", "0.0.0.0:8301", true),
             ("127.0.0.1:8301", "0.0.0.0:8301", true),
             ("192.0.2.1:8301", "[::]:8301", true),
@@ -97,8 +97,8 @@ mod tests {
             ("192.0.2.1:8302", "0.0.0.0:8301", false),
             ("127.0.0.1:8301", "192.0.2.1:8301", false),
         ] {
-            let found = reaches(address.parse().unwrap(), own.parse().unwrap(), &machine);
-            assert_eq!(found, expected, "{address} at {own}");
+            let found = reaches(address.parse().unwrap(), local.parse().unwrap(), &machine);
+            assert_eq!(found, expected, "{address} at {local}");
         }
     }
 }

@@ -5,53 +5,53 @@ use server::{RemoveServer, TransferLeadership};
 use state::query::{CatalogOverview, CatalogRows};
 
 use crate::{
-    call::{Call, read::telling},
-    error::Failure,
+    call::{Call, read::with_effective_consistency},
+    error::HttpError,
     response::reply::Reply,
     shape::{raft::RaftConfiguration, usage::Usage},
 };
 
 /// `GET /v1/operator/raft/configuration`
-pub(super) async fn raft_configuration(call: Call) -> Result<Reply, Failure> {
+pub(super) async fn raft_configuration(call: Call) -> Result<Reply, HttpError> {
     call.require_datacenter()?;
     call.json(&RaftConfiguration::from(call.cluster().configuration(&call.caller)?))
 }
 
 /// `GET /v1/operator/usage`: node and service counts. Imported ones are counted only with `?peer=`.
-pub(super) async fn usage(call: Call) -> Result<Reply, Failure> {
+pub(super) async fn usage(call: Call) -> Result<Reply, HttpError> {
     let scope = call.scope().catalog()?;
     let query = CatalogOverview { scope, namespace: ALL_NAMESPACES.into() };
     let request = call.read_request()?;
     let (CatalogRows { nodes, instances, .. }, meta) =
-        call.ask(&query, request).await?.into_parts();
-    let meta = telling(meta, request);
+        call.query(&query, request).await?.into_parts();
+    let meta = with_effective_consistency(meta, request);
     let usage = Usage::new(call.datacenter(), nodes.len(), &instances, &meta);
     Ok(call.json(&usage)?.with_meta(&meta))
 }
 
 /// `DELETE /v1/operator/raft/peer?id=…` or `?address=…`: removes a server from the Raft
 /// configuration.
-pub(super) async fn remove_peer(call: Call) -> Result<Reply, Failure> {
+pub(super) async fn remove_peer(call: Call) -> Result<Reply, HttpError> {
     call.require_datacenter()?;
-    let typed = |name: &str| call.params.has(name).then(|| call.params.get(name));
-    let wanted = match (typed("id"), typed("address")) {
+    let param = |name: &str| call.params.has(name).then(|| call.params.get(name));
+    let request = match (param("id"), param("address")) {
         (Some(id), None) => RemoveServer::ById(id.into()),
         (None, Some(address)) => RemoveServer::ByAddress(address.into()),
         (None, None) => {
-            return Err(Failure::bad_request(
+            return Err(HttpError::bad_request(
                 "Must specify either ?id with the server's ID or ?address with IP:port of peer to remove",
             ));
         }
         (Some(_), Some(_)) => {
-            return Err(Failure::bad_request("Must specify only one of ?id or ?address"));
+            return Err(HttpError::bad_request("Must specify only one of ?id or ?address"));
         }
     };
-    call.operate(wanted).await?;
-    Ok(Reply::done())
+    call.operate(request).await?;
+    Ok(Reply::empty_ok())
 }
 
 /// `POST /v1/operator/raft/transfer-leader?id=…`
-pub(super) async fn transfer_leader(call: Call) -> Result<Reply, Failure> {
+pub(super) async fn transfer_leader(call: Call) -> Result<Reply, HttpError> {
     let to = call.params.value("id").filter(|id| !id.is_empty()).map(Into::into);
     call.operate(TransferLeadership { to }).await?;
     call.json(&serde_json::json!({"Success": true}))

@@ -3,28 +3,28 @@
 use http::Method;
 use model::{
     Secret, Str,
-    peering::{Peering, headers::ASKED},
+    peering::{Peering, headers::VERIFY_REQUESTED},
 };
 use server::{AskForProof, DeletePeering, Establish, GenerateToken, GeneratedToken, RpcQuery};
 use state::query;
 use syntax::decoder::Fields;
 
 use crate::{
-    call::{Call, peer_meta::described_in_full, read::Read},
-    endpoint::UNKNOWN,
-    error::Failure,
+    call::{Call, peer_meta::with_full_peering_headers, read::ReadResult},
+    endpoint::UNKNOWN_ENDPOINT,
+    error::HttpError,
     response::reply::Reply,
-    shape::{peering_details::KnownPeering, peering_token::TokenAnswer},
+    shape::{peering_details::PeeringDetails, peering_token::PeeringTokenResponse},
 };
 
 /// The query parameter that adds stream details to each peering.
 const DETAILS: &str = "details";
 
-const UNDECODABLE: &str = "Body decoding failed: ";
+const DECODE_FAILED: &str = "Body decoding failed: ";
 
 /// `POST /v1/peering/token`
-pub(super) async fn token(call: Call) -> Result<Reply, Failure> {
-    let mut request = call.decode(UNDECODABLE, |fields| GenerateToken {
+pub(super) async fn token(call: Call) -> Result<Reply, HttpError> {
+    let mut request = call.decode(DECODE_FAILED, |fields| GenerateToken {
         peer_name: peer_name(fields),
         partition: fields.text("Partition"),
         meta: fields.text_map("Meta"),
@@ -35,13 +35,13 @@ pub(super) async fn token(call: Call) -> Result<Reply, Failure> {
             .collect(),
     })?;
     if request.peer_name.is_empty() {
-        return Err(Failure::bad_request(
+        return Err(HttpError::bad_request(
             "PeerName is required in the payload when generating a new peering token.",
         ));
     }
     request.partition = call.scope().partition_with(&request.partition)?;
     let GeneratedToken { token, warnings } = call.operate(request).await?;
-    let reply = call.json(&TokenAnswer { peering_token: token.expose().clone() })?;
+    let reply = call.json(&PeeringTokenResponse { peering_token: token.expose().clone() })?;
     Ok(warnings.iter().fold(reply, |reply, warning| reply.with_warning(warning)))
 }
 
@@ -55,8 +55,8 @@ fn peer_name(fields: &mut Fields<'_, '_>) -> Str {
 }
 
 /// `POST /v1/peering/establish`
-pub(super) async fn establish(call: Call) -> Result<Reply, Failure> {
-    let mut request = call.decode(UNDECODABLE, |fields| Establish {
+pub(super) async fn establish(call: Call) -> Result<Reply, HttpError> {
+    let mut request = call.decode(DECODE_FAILED, |fields| Establish {
         peer_name: peer_name(fields),
         partition: fields.text("Partition"),
         peering_token: Secret::new(fields.text("PeeringToken").to_string()),
@@ -64,7 +64,7 @@ pub(super) async fn establish(call: Call) -> Result<Reply, Failure> {
     })?;
     let missing = |key: &str| {
         let text = format!("{key} is required in the payload when establishing a peering.");
-        Err(Failure::bad_request(text))
+        Err(HttpError::bad_request(text))
     };
     if request.peer_name.is_empty() {
         return missing("PeerName");
@@ -78,51 +78,52 @@ pub(super) async fn establish(call: Call) -> Result<Reply, Failure> {
 }
 
 /// `GET`, `DELETE /v1/peering/NAME`
-pub(super) async fn one(call: Call) -> Result<Reply, Failure> {
-    let name = call.named("Must specify a name to fetch.")?;
+pub(super) async fn get_or_delete(call: Call) -> Result<Reply, HttpError> {
+    let name = call.required_suffix("Must specify a name to fetch.")?;
     call.cluster().require_peering()?;
     let partition = call.partition()?;
     if call.method == Method::DELETE {
         call.operate(DeletePeering { partition, name }).await?;
-        return Ok(Reply::done());
+        return Ok(Reply::empty_ok());
     }
     let query = query::PeeringGet { partition, name: name.clone() };
-    let (stored, meta) = read_by_leader(&call, &query).await?.into_parts();
+    let (stored, meta) = read_from_leader(&call, &query).await?.into_parts();
     match stored {
         Some(stored) => {
             let reply = match call.params.has(DETAILS) {
-                true => call.json(&KnownPeering::new(&stored, meta.now))?,
+                true => call.json(&PeeringDetails::new(&stored, meta.now))?,
                 false => call.json(&stored.peering)?,
             };
             let reply = reply.with_meta(&meta);
-            let reply = described_in_full(reply, &stored, meta.now);
+            let reply = with_full_peering_headers(reply, &stored, meta.now);
             if !call.params.has("verify") {
                 return Ok(reply);
             }
             let peering = &stored.peering;
-            let number = call
+            let proof_number = call
                 .operate(AskForProof {
                     partition: peering.partition.clone(),
                     peering_id: peering.id.clone(),
                 })
                 .await?;
-            Ok(reply.with_header(ASKED, &number.to_string()))
+            Ok(reply.with_header(VERIFY_REQUESTED, &proof_number.to_string()))
         }
-        None => Err(Failure::not_found(format!("Peering not found for {name:?}"))),
+        None => Err(HttpError::not_found(format!("Peering not found for {name:?}"))),
     }
 }
 
 /// `GET /v1/peerings`, with or without a slash at the end; `?partition=*` lists those of every
 /// partition.
-pub(super) async fn list(call: Call) -> Result<Reply, Failure> {
-    if !call.rest.is_empty() {
-        return Err(Failure::not_found(UNKNOWN));
+pub(super) async fn list(call: Call) -> Result<Reply, HttpError> {
+    if !call.path_suffix.is_empty() {
+        return Err(HttpError::not_found(UNKNOWN_ENDPOINT));
     }
     call.cluster().require_peering()?;
-    let query = query::PeeringList { partition: call.scope().listed_partition()? };
-    let (stored, meta) = read_by_leader(&call, &query).await?.into_parts();
+    let query = query::PeeringList { partition: call.scope().partition_for_list()? };
+    let (stored, meta) = read_from_leader(&call, &query).await?.into_parts();
     if call.params.has(DETAILS) {
-        let all: Vec<_> = stored.iter().map(|one| KnownPeering::new(one, meta.now)).collect();
+        let all: Vec<_> =
+            stored.iter().map(|peering| PeeringDetails::new(peering, meta.now)).collect();
         return Ok(call.json(&all)?.with_meta(&meta));
     }
     let peerings: Vec<&Peering> = stored.iter().map(|stored| &stored.peering).collect();
@@ -130,6 +131,9 @@ pub(super) async fn list(call: Call) -> Result<Reply, Failure> {
 }
 
 /// Reads from the leader, which alone has the stream state. `?stale` and `?consistent` are ignored.
-async fn read_by_leader<Q: RpcQuery>(call: &Call, query: &Q) -> Result<Read<Q::Output>, Failure> {
-    call.ask(query, call.read_request()?.by_leader()).await
+async fn read_from_leader<Q: RpcQuery>(
+    call: &Call,
+    query: &Q,
+) -> Result<ReadResult<Q::Output>, HttpError> {
+    call.query(query, call.read_request()?.on_leader()).await
 }

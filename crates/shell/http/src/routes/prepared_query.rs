@@ -7,97 +7,97 @@ use model::{Caller, PreparedQuery};
 use server::SetPreparedQuery;
 use state::{
     Command, Execution,
-    query::{self, NoQuery},
+    query::{self, QueryLookupError},
 };
 
 use crate::{
-    call::{Call, read::telling},
-    error::Failure,
-    request::decode::{UNDECODABLE, prepared_query},
+    call::{Call, read::with_effective_consistency},
+    error::HttpError,
+    request::decode::{DECODE_FAILED, prepared_query},
     response::reply::Reply,
-    shape::prepared_query::{Explained, Found, ShownQuery},
+    shape::prepared_query::{ExecuteResponse, ExplainResponse, PreparedQueryView},
 };
 
 /// `/v1/query`
-pub(super) async fn all(call: Call) -> Result<Reply, Failure> {
+pub(super) async fn list_or_create(call: Call) -> Result<Reply, HttpError> {
     if call.method == Method::POST {
         return create(&call).await;
     }
     let query = query::PreparedQueryList { partition: call.partition()? };
-    let (queries, meta) = call.read_telling(&query).await?.into_parts();
-    let shown: Vec<ShownQuery<'_>> = queries.iter().map(|query| (&**query).into()).collect();
-    Ok(call.json(&shown)?.with_meta(&meta))
+    let (queries, meta) = call.read_with_consistency(&query).await?.into_parts();
+    let rows: Vec<PreparedQueryView<'_>> = queries.iter().map(|query| (&**query).into()).collect();
+    Ok(call.json(&rows)?.with_meta(&meta))
 }
 
-async fn create(call: &Call) -> Result<Reply, Failure> {
-    let query = decoded(call)?;
+async fn create(call: &Call) -> Result<Reply, HttpError> {
+    let query = decode_query(call)?;
     if !query.id.is_empty() {
-        return Err(Failure::internal("ID must be empty when creating a new prepared query"));
+        return Err(HttpError::internal("ID must be empty when creating a new prepared query"));
     }
     let id = call.operate(SetPreparedQuery(query)).await?;
     call.json(&BTreeMap::from([("ID", id)]))
 }
 
 /// Decodes the query in the body and resolves its partition.
-fn decoded(call: &Call) -> Result<PreparedQuery, Failure> {
-    let query = call.decode(UNDECODABLE, prepared_query::read)?;
+fn decode_query(call: &Call) -> Result<PreparedQuery, HttpError> {
+    let query = call.decode(DECODE_FAILED, prepared_query::read)?;
     call.require_datacenter()?;
     let partition = call.scope().partition_with(&query.partition)?;
     Ok(PreparedQuery { partition, ..query })
 }
 
 /// `/v1/query/ID`, `/v1/query/NAME/execute` and `/v1/query/NAME/explain`
-pub(super) async fn one(call: Call) -> Result<Reply, Failure> {
+pub(super) async fn by_id_or_name(call: Call) -> Result<Reply, HttpError> {
     for (suffix, is_execution) in [("/execute", true), ("/explain", false)] {
-        let Some(name) = call.rest.strip_suffix(suffix) else { continue };
+        let Some(name) = call.path_suffix.strip_suffix(suffix) else { continue };
         if call.method != Method::GET {
             let text = format!("method {} not allowed", call.method);
-            let refusal = Reply::from(Failure::new(StatusCode::METHOD_NOT_ALLOWED, text));
-            return Ok(refusal.with_header("allow", "GET"));
+            let rejection = Reply::from(HttpError::new(StatusCode::METHOD_NOT_ALLOWED, text));
+            return Ok(rejection.with_header("allow", "GET"));
         }
         return if is_execution { execute(&call, name).await } else { explain(&call, name).await };
     }
-    let id = call.rest.as_str().into();
+    let id = call.path_suffix.as_str().into();
     match call.method {
         Method::PUT => {
             let body = match call.bytes()?.is_empty() {
                 true => PreparedQuery { partition: call.partition()?, ..PreparedQuery::default() },
-                false => decoded(&call)?,
+                false => decode_query(&call)?,
             };
             call.operate(SetPreparedQuery(PreparedQuery { id, ..body })).await?;
-            Ok(Reply::done())
+            Ok(Reply::empty_ok())
         }
         Method::DELETE => {
             call.require_datacenter()?;
             let partition = call.partition()?;
             call.command(Command::PreparedQueryDelete { partition, id }).await?;
-            Ok(Reply::done())
+            Ok(Reply::empty_ok())
         }
         _ => read(&call, query::PreparedQueryGet { partition: call.partition()?, id }).await,
     }
 }
 
-async fn read(call: &Call, query: query::PreparedQueryGet) -> Result<Reply, Failure> {
+async fn read(call: &Call, query: query::PreparedQueryGet) -> Result<Reply, HttpError> {
     // Check existence first, as the agent: a missing query is 404 for any caller, and must not
     // block.
-    let request = call.read_request()?.at_once();
-    let known = call.ask_as(&Caller::Agent, &query, request).await?;
-    known.into_parts().0.map_err(refused)?;
-    let (found, meta) = call.read_telling(&query).await?.into_parts();
-    let found = found.map_err(refused)?;
-    Ok(call.json(&[ShownQuery::from(&*found)])?.with_meta(&meta))
+    let request = call.read_request()?.non_blocking();
+    let existing = call.query_as(&Caller::Agent, &query, request).await?;
+    existing.into_parts().0.map_err(lookup_error)?;
+    let (found, meta) = call.read_with_consistency(&query).await?.into_parts();
+    let found = found.map_err(lookup_error)?;
+    Ok(call.json(&[PreparedQueryView::from(&*found)])?.with_meta(&meta))
 }
 
-async fn explain(call: &Call, name: &str) -> Result<Reply, Failure> {
+async fn explain(call: &Call, name: &str) -> Result<Reply, HttpError> {
     let query = query::PreparedQueryResolve { partition: call.partition()?, name: name.into() };
     let request = call.read_request()?;
-    let (found, meta) = call.ask(&query, request.at_once()).await?.into_parts();
-    let (found, meta) = (found.map_err(refused)?, telling(meta, request));
-    Ok(call.json(&Explained::new(&found, &meta))?.with_meta(&meta))
+    let (found, meta) = call.query(&query, request.non_blocking()).await?.into_parts();
+    let (found, meta) = (found.map_err(lookup_error)?, with_effective_consistency(meta, request));
+    Ok(call.json(&ExplainResponse::new(&found, &meta))?.with_meta(&meta))
 }
 
-async fn execute(call: &Call, name: &str) -> Result<Reply, Failure> {
-    let wanted = Execution {
+async fn execute(call: &Call, name: &str) -> Result<Reply, HttpError> {
+    let execution = Execution {
         partition: call.partition()?,
         query: name.into(),
         limit: limit(call)?,
@@ -109,50 +109,58 @@ async fn execute(call: &Call, name: &str) -> Result<Reply, Failure> {
     };
     let request = call.read_request()?;
     let cached = request.cached.then(|| {
-        let question = ("query", &wanted.partition, &wanted.query, wanted.limit, wanted.connect);
-        call.api.questions().lookup(question)
+        let cache_key =
+            ("query", &execution.partition, &execution.query, execution.limit, execution.connect);
+        call.api.cached_queries().lookup(cache_key)
     });
-    let (executed, meta) = call.ask(&wanted, request.at_once()).await?.into_parts();
-    let (executed, mut meta) = (executed.map_err(refused)?, telling(meta, request));
+    let (executed, meta) = call.query(&execution, request.non_blocking()).await?.into_parts();
+    let (executed, mut meta) =
+        (executed.map_err(lookup_error)?, with_effective_consistency(meta, request));
     meta.cached = cached;
-    let reply = call.json(&Found::new(&executed, call.datacenter(), &meta))?.with_meta(&meta);
+    let reply =
+        call.json(&ExecuteResponse::new(&executed, call.datacenter(), &meta))?.with_meta(&meta);
     match executed.scope.is_local() {
         true => Ok(reply),
-        false => call.with_meta_of(&executed.scope, reply, &meta).await,
+        false => call.with_peer_meta_for(&executed.scope, reply, &meta).await,
     }
 }
 
 /// Parses `?limit=`. Zero or a negative number means no limit.
-fn limit(call: &Call) -> Result<usize, Failure> {
+fn limit(call: &Call) -> Result<usize, HttpError> {
     let text = call.params.get("limit");
     if text.is_empty() {
         return Ok(0);
     }
     let limit: i64 = text.parse().map_err(|_| {
-        Failure::internal(format!("Bad limit: expected a number, not {:?}", model::shown(text)))
+        HttpError::internal(format!(
+            "Bad limit: expected a number, not {:?}",
+            model::sanitize_name(text)
+        ))
     })?;
     Ok(usize::try_from(limit).unwrap_or_default())
 }
 
 /// Parses `?connect=`, which selects mesh-capable instances.
-fn connect(call: &Call) -> Result<bool, Failure> {
+fn connect(call: &Call) -> Result<bool, HttpError> {
     let text = call.params.get("connect");
     let invalid = || {
-        let text = model::shown(text);
-        Failure::internal(format!(
+        let text = model::sanitize_name(text);
+        HttpError::internal(format!(
             "Error parsing 'connect' value: expected a boolean, not {text:?}"
         ))
     };
-    if text.is_empty() { Ok(false) } else { call.switch("connect").ok_or_else(invalid) }
+    if text.is_empty() { Ok(false) } else { call.bool_param("connect").ok_or_else(invalid) }
 }
 
-fn refused(error: NoQuery) -> Failure {
+fn lookup_error(error: QueryLookupError) -> HttpError {
     let status = match error {
-        NoQuery::Unknown => StatusCode::NOT_FOUND,
-        NoQuery::Hidden => StatusCode::FORBIDDEN,
-        NoQuery::IdOfTemplate | NoQuery::Template(_) => StatusCode::INTERNAL_SERVER_ERROR,
+        QueryLookupError::Unknown => StatusCode::NOT_FOUND,
+        QueryLookupError::Hidden => StatusCode::FORBIDDEN,
+        QueryLookupError::TemplateById | QueryLookupError::Template(_) => {
+            StatusCode::INTERNAL_SERVER_ERROR
+        }
     };
-    Failure::new(status, error.to_string())
+    HttpError::new(status, error.to_string())
 }
 
 #[cfg(test)]
@@ -161,12 +169,12 @@ mod tests {
 
     #[test]
     fn lookup_errors_have_consul_statuses() {
-        let told = |error: NoQuery| {
-            let Failure { status, text } = refused(error);
+        let response = |error: QueryLookupError| {
+            let HttpError { status, text } = lookup_error(error);
             (status.as_u16(), text)
         };
-        assert_eq!(told(NoQuery::Unknown), (404, "Query not found".to_owned()));
-        assert_eq!(told(NoQuery::Hidden), (403, "Permission denied".to_owned()));
-        assert_eq!(told(NoQuery::IdOfTemplate).0, 500);
+        assert_eq!(response(QueryLookupError::Unknown), (404, "Query not found".to_owned()));
+        assert_eq!(response(QueryLookupError::Hidden), (403, "Permission denied".to_owned()));
+        assert_eq!(response(QueryLookupError::TemplateById).0, 500);
     }
 }

@@ -9,10 +9,10 @@ use crate::call::Call;
 pub(super) type Counters = [&'static str; 2];
 
 /// The counters of `/v1/health/ingress`.
-pub(super) const OF_INGRESS: Counters = ["health.ingress.query", "health.ingress.not-found"];
+pub(super) const INGRESS: Counters = ["health.ingress.query", "health.ingress.not-found"];
 
 /// The counters of a lookup in `/v1/health`.
-pub(super) const fn of_health(connect: bool) -> Counters {
+pub(super) const fn health(connect: bool) -> Counters {
     match connect {
         true => ["health.connect.query", "health.connect.not-found"],
         false => ["health.service.query", "health.service.not-found"],
@@ -20,7 +20,7 @@ pub(super) const fn of_health(connect: bool) -> Counters {
 }
 
 /// The counters of a lookup in `/v1/catalog`.
-pub(super) const fn of_catalog(connect: bool) -> Counters {
+pub(super) const fn catalog(connect: bool) -> Counters {
     match connect {
         true => ["catalog.connect.query", "catalog.connect.not-found"],
         false => ["catalog.service.query", "catalog.service.not-found"],

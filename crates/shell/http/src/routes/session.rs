@@ -8,69 +8,69 @@ use state::{Command, query};
 
 use crate::{
     call::Call,
-    error::Failure,
+    error::HttpError,
     filter::fields::SESSION,
-    request::decode::{UNDECODABLE, session},
+    request::decode::{DECODE_FAILED, session},
     response::{meta::Meta, reply::Reply},
 };
 
 const MISSING_SESSION: &str = "Missing session";
 
 /// `PUT /v1/session/create`. No body means a session with all defaults.
-pub(super) async fn create(call: Call) -> Result<Reply, Failure> {
+pub(super) async fn create(call: Call) -> Result<Reply, HttpError> {
     let body = match call.bytes()?.is_empty() {
         true => session::Body::default(),
-        false => call.decode(UNDECODABLE, session::read)?,
+        false => call.decode(DECODE_FAILED, session::read)?,
     };
-    let here = &call.api.agent().local().node().node;
-    let session = body.accept(here, |names| call.scope().tenancy_with(names))?;
+    let local_node = &call.api.agent().local().node().node;
+    let session = body.validate(local_node, |names| call.scope().tenancy_with(names))?;
     call.require_datacenter()?;
     let id = call.operate(CreateSession(session)).await?;
     call.json(&BTreeMap::from([("ID", id)]))
 }
 
 /// `PUT /v1/session/destroy/ID`. Succeeds even if the session does not exist.
-pub(super) async fn destroy(call: Call) -> Result<Reply, Failure> {
-    let id = call.named(MISSING_SESSION)?;
+pub(super) async fn destroy(call: Call) -> Result<Reply, HttpError> {
+    let id = call.required_suffix(MISSING_SESSION)?;
     call.require_datacenter()?;
     call.command(Command::SessionDestroy { tenancy: call.tenancy()?, id }).await?;
     call.json(&true)
 }
 
 /// `PUT /v1/session/renew/ID`
-pub(super) async fn renew(call: Call) -> Result<Reply, Failure> {
-    let id = call.named(MISSING_SESSION)?;
+pub(super) async fn renew(call: Call) -> Result<Reply, HttpError> {
+    let id = call.required_suffix(MISSING_SESSION)?;
     call.require_datacenter()?;
-    let wanted = RenewSession { tenancy: call.tenancy()?, id: id.clone() };
-    let renewed = call.operate(wanted).await?;
-    let missing = || Failure::not_found(format!("Session id '{id}' not found"));
+    let request = RenewSession { tenancy: call.tenancy()?, id: id.clone() };
+    let renewed = call.operate(request).await?;
+    let missing = || HttpError::not_found(format!("Session id '{id}' not found"));
     call.json(&[renewed.ok_or_else(missing)?])
 }
 
 /// `/v1/session/info/ID`
-pub(super) async fn info(call: Call) -> Result<Reply, Failure> {
-    let id = call.named(MISSING_SESSION)?;
+pub(super) async fn info(call: Call) -> Result<Reply, HttpError> {
+    let id = call.required_suffix(MISSING_SESSION)?;
     let query = query::SessionGet { tenancy: call.tenancy()?, id };
     let (session, meta) = call.read(&query).await?.into_parts();
-    listed(&call, (Vec::from_iter(session), meta)).await
+    list_reply(&call, (Vec::from_iter(session), meta)).await
 }
 
 /// `/v1/session/node/NAME`
-pub(super) async fn of_node(call: Call) -> Result<Reply, Failure> {
-    let node = call.named("Missing node name")?;
-    let query = query::NodeSessions { tenancy: call.scope().listed_tenancy()?, node };
-    listed(&call, call.read(&query).await?.into_parts()).await
+pub(super) async fn by_node(call: Call) -> Result<Reply, HttpError> {
+    let node = call.required_suffix("Missing node name")?;
+    let query = query::NodeSessions { tenancy: call.scope().tenancy_for_list()?, node };
+    list_reply(&call, call.read(&query).await?.into_parts()).await
 }
 
 /// `/v1/session/list`
-pub(super) async fn list(call: Call) -> Result<Reply, Failure> {
-    let query = query::SessionList { tenancy: call.scope().listed_tenancy()? };
-    listed(&call, call.read(&query).await?.into_parts()).await
+pub(super) async fn list(call: Call) -> Result<Reply, HttpError> {
+    let query = query::SessionList { tenancy: call.scope().tenancy_for_list()? };
+    list_reply(&call, call.read(&query).await?.into_parts()).await
 }
 
-async fn listed(
+async fn list_reply(
     call: &Call,
     (sessions, meta): (Vec<Arc<Session>>, Meta),
-) -> Result<Reply, Failure> {
+) -> Result<Reply, HttpError> {
     Ok(call.json(&call.filtered(sessions, SESSION).await?)?.with_meta(&meta))
 }

@@ -12,7 +12,7 @@ use syntax::duration::GoDuration;
 
 use crate::{
     call::Call,
-    error::Failure,
+    error::HttpError,
     request::upload::Upload,
     response::reply::{ARCHIVE, Reply},
 };
@@ -23,67 +23,68 @@ const MAX_WARNING_HEADERS: usize = 20;
 const MAX_WARNING_HEADER_BYTES: usize = 3_000;
 
 /// Saves a snapshot on `GET`, and restores one on `PUT`.
-pub(super) async fn archive(call: Call) -> Result<Reply, Failure> {
+pub(super) async fn archive(call: Call) -> Result<Reply, HttpError> {
     match call.method {
         Method::GET => save(&call).await,
         _ => restore(call).await,
     }
 }
 
-async fn save(call: &Call) -> Result<Reply, Failure> {
+async fn save(call: &Call) -> Result<Reply, HttpError> {
     call.require_datacenter()?;
-    let wanted = SaveArchive { is_stale: call.params.has("stale") };
-    let saved = call.cluster().save_archive(&call.caller, wanted).await?;
-    let knows_leader = call.cluster().status().leader.is_some();
+    let request = SaveArchive { is_stale: call.params.has("stale") };
+    let saved = call.cluster().save_archive(&call.caller, request).await?;
+    let known_leader = call.cluster().status().leader.is_some();
     let download = Some(StreamBody::new(saved.chunks.map_ok(Frame::data)).boxed_unsync());
     // Consul's client requires these three headers.
-    let reply = Reply { download, ..Reply::of_type(ARCHIVE, "") }
+    let reply = Reply { download, ..Reply::from_content(ARCHIVE, "") }
         .with_header("x-consul-index", &saved.index.to_string())
-        .with_header("x-consul-knownleader", &knows_leader.to_string())
+        .with_header("x-consul-knownleader", &known_leader.to_string())
         .with_header("x-consul-lastcontact", "0");
     Ok(saved.warning.iter().fold(reply, |reply, warning| reply.with_warning(warning)))
 }
 
-async fn restore(mut call: Call) -> Result<Reply, Failure> {
+async fn restore(mut call: Call) -> Result<Reply, HttpError> {
     let mut body = call
         .upload
         .take()
-        .ok_or_else(|| Failure::internal("the request body was already consumed"))?;
-    let (upload, wanted) = match receive(&call, &mut body).await {
+        .ok_or_else(|| HttpError::internal("the request body was already consumed"))?;
+    let (upload, request) = match receive(&call, &mut body).await {
         Ok(received) => received,
         Err(failure) => {
             body.discard().await;
             return Err(failure);
         }
     };
-    let wanted = wanted.beside(call.api.agent().local().services(ALL_NAMESPACES).into_keys());
-    Ok(restored(&call.cluster().finish_restore(&call.caller, upload, wanted).await?))
+    let request =
+        request.with_local_services(call.api.agent().local().services(ALL_NAMESPACES).into_keys());
+    Ok(restore_reply(&call.cluster().finish_restore(&call.caller, upload, request).await?))
 }
 
 /// Checks the request and its permission, and only then reads the archive.
 async fn receive(
     call: &Call,
     body: &mut Upload,
-) -> Result<(ArchiveUpload, RestoreArchive), Failure> {
+) -> Result<(ArchiveUpload, RestoreArchive), HttpError> {
     call.require_datacenter()?;
     if call.params.has("stale") {
-        return Err(Failure::internal("stale not allowed for restore"));
+        return Err(HttpError::internal("stale not allowed for restore"));
     }
-    let mut wanted = RestoreArchive::default();
+    let mut request = RestoreArchive::default();
     if let Some(text) = call.params.value("node-grace") {
-        wanted = wanted.keeping_nodes_for(grace(text)?);
+        request = request.with_node_grace(parse_node_grace(text)?);
     }
     let mut upload = call.cluster().begin_restore(&call.caller).await?;
-    ArchiveUpload::check_size(body.announced_size())?;
+    ArchiveUpload::check_size(body.declared_size())?;
     while let Some(chunk) = body.next_chunk().await? {
         upload = upload.append(&chunk).await?;
     }
-    Ok((upload, wanted))
+    Ok((upload, request))
 }
 
 /// Builds the response to a restore: all warnings in the body, one per line, and the first few also
 /// in headers.
-fn restored(warnings: &[String]) -> Reply {
+fn restore_reply(warnings: &[String]) -> Reply {
     if warnings.is_empty() {
         return Reply::bare(StatusCode::OK);
     }
@@ -91,9 +92,9 @@ fn restored(warnings: &[String]) -> Reply {
     for (sent, warning) in warnings.iter().enumerate() {
         size += warning.len();
         if sent == MAX_WARNING_HEADERS || size > MAX_WARNING_HEADER_BYTES {
-            let rest = warnings.len() - sent;
+            let remaining = warnings.len() - sent;
             let text =
-                format!("{rest} more warnings are in the response body and the server's log");
+                format!("{remaining} more warnings are in the response body and the server's log");
             return reply.with_warning(&text);
         }
         reply = reply.with_warning(warning);
@@ -102,8 +103,8 @@ fn restored(warnings: &[String]) -> Reply {
 }
 
 /// Parses `?node-grace`: the time for which restored nodes are kept if their agents do not rejoin.
-fn grace(text: &str) -> Result<Duration, Failure> {
+fn parse_node_grace(text: &str) -> Result<Duration, HttpError> {
     text.parse().ok().and_then(GoDuration::to_std).ok_or_else(|| {
-        Failure::bad_request(format!("Invalid node-grace {text:?}: write a duration such as 24h"))
+        HttpError::bad_request(format!("Invalid node-grace {text:?}: write a duration such as 24h"))
     })
 }

@@ -6,105 +6,117 @@ use http::{Method, StatusCode};
 use model::{Namespace, Partition, Str, Tenancy};
 use serde::Serialize;
 use server::RpcQuery;
-use state::{Command, Refusal, query};
+use state::{ApplyError, Command, query};
 
 use crate::{
     call::Call,
-    error::Failure,
-    request::decode::{UNDECODABLE, tenancy},
+    error::HttpError,
+    request::decode::{DECODE_FAILED, tenancy},
     response::{meta::Meta, reply::Reply},
 };
 
 /// `GET /v1/partitions`
-pub(super) async fn partitions(call: Call) -> Result<Reply, Failure> {
+pub(super) async fn partitions(call: Call) -> Result<Reply, HttpError> {
     let (partitions, meta) = call.read(&query::PartitionList).await?.into_parts();
     Ok(call.json(&partitions)?.with_meta(&meta))
 }
 
 /// `PUT /v1/partition`: creates a partition, and fails if it already exists.
-pub(super) async fn create_partition(call: Call) -> Result<Reply, Failure> {
-    let partition = call.decode(UNDECODABLE, tenancy::partition)?;
+pub(super) async fn create_partition(call: Call) -> Result<Reply, HttpError> {
+    let partition = call.decode(DECODE_FAILED, tenancy::partition)?;
     put_partition(&call, partition, true).await
 }
 
 /// `GET`, `PUT`, `DELETE /v1/partition/NAME`
-pub(super) async fn partition(call: Call) -> Result<Reply, Failure> {
-    let name = named(&call, "Missing partition name")?;
+pub(super) async fn partition(call: Call) -> Result<Reply, HttpError> {
+    let name = name_from_path(&call, "Missing partition name")?;
     match call.method {
         Method::PUT => {
-            let partition = call.decode(UNDECODABLE, tenancy::partition)?;
-            let name = agreed(&name, &partition.name)?;
+            let partition = call.decode(DECODE_FAILED, tenancy::partition)?;
+            let name = consistent_name(&name, &partition.name)?;
             put_partition(&call, Partition { name, ..partition }, false).await
         }
-        Method::DELETE => written(&call, Command::PartitionDelete { name }).await,
+        Method::DELETE => apply(&call, Command::PartitionDelete { name }).await,
         _ => {
             let (found, meta) = call.read(&query::PartitionGet { name }).await?.into_parts();
-            one(&call, found, &meta)
+            object_or_404(&call, found, &meta)
         }
     }
 }
 
-async fn put_partition(call: &Call, partition: Partition, create: bool) -> Result<Reply, Failure> {
-    partition.validate().map_err(|error| Failure::bad_request(error.to_string()))?;
+async fn put_partition(
+    call: &Call,
+    partition: Partition,
+    create: bool,
+) -> Result<Reply, HttpError> {
+    partition.validate().map_err(|error| HttpError::bad_request(error.to_string()))?;
     let query = query::PartitionGet { name: partition.name.clone() };
-    written(call, Command::PartitionPut { partition, create }).await?;
-    let (found, meta) = stored(call, &query).await?.into_parts();
-    one(call, found, &meta)
+    apply(call, Command::PartitionPut { partition, create }).await?;
+    let (found, meta) = read_back(call, &query).await?.into_parts();
+    object_or_404(call, found, &meta)
 }
 
 /// `GET /v1/namespaces`
-pub(super) async fn namespaces(call: Call) -> Result<Reply, Failure> {
+pub(super) async fn namespaces(call: Call) -> Result<Reply, HttpError> {
     let query = query::NamespaceList { partition: call.partition()? };
     let (namespaces, meta) = call.read(&query).await?.into_parts();
     Ok(call.json(&namespaces)?.with_meta(&meta))
 }
 
 /// `PUT /v1/namespace`: creates a namespace, and fails if it already exists.
-pub(super) async fn create_namespace(call: Call) -> Result<Reply, Failure> {
-    let namespace = call.decode(UNDECODABLE, tenancy::namespace)?;
+pub(super) async fn create_namespace(call: Call) -> Result<Reply, HttpError> {
+    let namespace = call.decode(DECODE_FAILED, tenancy::namespace)?;
     put_namespace(&call, namespace, true).await
 }
 
 /// `GET`, `PUT`, `DELETE /v1/namespace/NAME`
-pub(super) async fn namespace(call: Call) -> Result<Reply, Failure> {
-    let name = named(&call, "Missing namespace name")?;
+pub(super) async fn namespace(call: Call) -> Result<Reply, HttpError> {
+    let name = name_from_path(&call, "Missing namespace name")?;
     if call.method == Method::PUT {
-        let namespace = call.decode(UNDECODABLE, tenancy::namespace)?;
-        let name = agreed(&name, &namespace.name)?;
+        let namespace = call.decode(DECODE_FAILED, tenancy::namespace)?;
+        let name = consistent_name(&name, &namespace.name)?;
         return put_namespace(&call, Namespace { name, ..namespace }, false).await;
     }
     let tenancy = Tenancy { partition: call.partition()?, namespace: name };
     if call.method == Method::DELETE {
-        return written(&call, Command::NamespaceDelete { tenancy }).await;
+        return apply(&call, Command::NamespaceDelete { tenancy }).await;
     }
     let (found, meta) = call.read(&query::NamespaceGet { tenancy }).await?.into_parts();
-    one(&call, found, &meta)
+    object_or_404(&call, found, &meta)
 }
 
-async fn put_namespace(call: &Call, namespace: Namespace, create: bool) -> Result<Reply, Failure> {
+async fn put_namespace(
+    call: &Call,
+    namespace: Namespace,
+    create: bool,
+) -> Result<Reply, HttpError> {
     let partition = call.scope().partition_with(&namespace.partition)?;
     let namespace = Namespace { partition: partition.clone(), ..namespace };
-    namespace.validate().map_err(|error| Failure::bad_request(error.to_string()))?;
+    namespace.validate().map_err(|error| HttpError::bad_request(error.to_string()))?;
     if let Some(problem) = namespace.acl_problem() {
-        return Err(Failure::bad_request(problem));
+        return Err(HttpError::bad_request(problem));
     }
     let query =
         query::NamespaceGet { tenancy: Tenancy { partition, namespace: namespace.name.clone() } };
-    written(call, Command::NamespacePut { namespace, create }).await?;
-    let (found, meta) = stored(call, &query).await?.into_parts();
-    one(call, found, &meta)
+    apply(call, Command::NamespacePut { namespace, create }).await?;
+    let (found, meta) = read_back(call, &query).await?.into_parts();
+    object_or_404(call, found, &meta)
 }
 
 /// Reads an object back from the leader after a write.
-async fn stored<Q: RpcQuery>(
+async fn read_back<Q: RpcQuery>(
     call: &Call,
     query: &Q,
-) -> Result<crate::call::read::Read<Q::Output>, Failure> {
-    call.ask(query, call.read_request()?.by_leader().at_once()).await
+) -> Result<crate::call::read::ReadResult<Q::Output>, HttpError> {
+    call.query(query, call.read_request()?.on_leader().non_blocking()).await
 }
 
 /// Responds with the object, or an empty 404.
-fn one<T: Serialize>(call: &Call, found: Option<Arc<T>>, meta: &Meta) -> Result<Reply, Failure> {
+fn object_or_404<T: Serialize>(
+    call: &Call,
+    found: Option<Arc<T>>,
+    meta: &Meta,
+) -> Result<Reply, HttpError> {
     let reply = match &found {
         Some(row) => call.json(row)?,
         None => Reply::bare(StatusCode::NOT_FOUND),
@@ -112,28 +124,30 @@ fn one<T: Serialize>(call: &Call, found: Option<Arc<T>>, meta: &Meta) -> Result<
     Ok(reply.with_meta(meta))
 }
 
-fn named(call: &Call, missing: &str) -> Result<Str, Failure> {
-    Ok(call.named(missing)?.to_lowercase().into())
+fn name_from_path(call: &Call, missing: &str) -> Result<Str, HttpError> {
+    Ok(call.required_suffix(missing)?.to_lowercase().into())
 }
 
 /// Returns the name from the path, which the body may repeat but not contradict.
-fn agreed(path: &Str, body: &Str) -> Result<Str, Failure> {
+fn consistent_name(path: &Str, body: &Str) -> Result<Str, HttpError> {
     if body.is_empty() || body == path {
         return Ok(path.clone());
     }
-    Err(Failure::bad_request(format!("Name of the body is {body:?}, but that of the URL {path:?}")))
+    Err(HttpError::bad_request(format!(
+        "Name of the body is {body:?}, but that of the URL {path:?}"
+    )))
 }
 
 /// Applies a command. A rejection by the store is a client error, and maps to 400.
-async fn written(call: &Call, command: Command) -> Result<Reply, Failure> {
+async fn apply(call: &Call, command: Command) -> Result<Reply, HttpError> {
     call.require_datacenter()?;
     match call.command(command).await {
-        Ok(_) => Ok(Reply::done()),
-        Err(server::RpcError::Rejected(refusal)) => Err(refused(&refusal)),
+        Ok(_) => Ok(Reply::empty_ok()),
+        Err(server::RpcError::Rejected(error)) => Err(bad_request(&error)),
         Err(error) => Err(error.into()),
     }
 }
 
-fn refused(refusal: &Refusal) -> Failure {
-    Failure::bad_request(refusal.to_string())
+fn bad_request(error: &ApplyError) -> HttpError {
+    HttpError::bad_request(error.to_string())
 }

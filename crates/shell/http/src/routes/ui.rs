@@ -8,7 +8,7 @@ use state::query::{self, CatalogRows, CatalogTables};
 use super::ui_rows::{self, finish};
 use crate::{
     call::Call,
-    error::Failure,
+    error::HttpError,
     filter::fields::CHECK_SERVICE_NODE,
     response::reply::Reply,
     shape::{
@@ -19,37 +19,39 @@ use crate::{
 };
 
 /// `/v1/internal/ui/services`. `?filter=` applies to instances, before they are summarized.
-pub(super) async fn services(call: Call) -> Result<Reply, Failure> {
-    let tenancy = call.scope().listed_tenancy()?;
+pub(super) async fn services(call: Call) -> Result<Reply, HttpError> {
+    let tenancy = call.scope().tenancy_for_list()?;
     let gateways = query::AllGatewayServices { partition: tenancy.partition.clone() };
-    let instances = ui_rows::about(&call, &tenancy, CatalogTables::Instances);
+    let instances = ui_rows::catalog_query(&call, &tenancy, CatalogTables::Instances);
     let query = (instances, gateways);
     let call = &call;
-    let (reply, meta) = ui_rows::shared(call, query, "summaries", |(rows, gateways)| async move {
-        let mut services = summarise(&call.filtered(rows.instances, CHECK_SERVICE_NODE).await?);
-        link_gateways(&mut services, &gateways);
-        call.printed(&services)
-    })
-    .await?;
+    let (reply, meta) =
+        ui_rows::read_and_serialize(call, query, "summaries", |(rows, gateways)| async move {
+            let mut services = summarise(&call.filtered(rows.instances, CHECK_SERVICE_NODE).await?);
+            link_gateways(&mut services, &gateways);
+            call.serialize_json(&services)
+        })
+        .await?;
     finish(call, reply, &meta).await
 }
 
 /// `/v1/internal/ui/nodes`: local nodes, then imported ones.
-pub(super) async fn nodes(call: Call) -> Result<Reply, Failure> {
-    let query = ui_rows::about(&call, &call.scope().listed_tenancy()?, CatalogTables::All);
+pub(super) async fn nodes(call: Call) -> Result<Reply, HttpError> {
+    let query =
+        ui_rows::catalog_query(&call, &call.scope().tenancy_for_list()?, CatalogTables::All);
     let call = &call;
-    let (reply, meta) = ui_rows::shared(call, query, "nodes", |rows| async move {
+    let (reply, meta) = ui_rows::read_and_serialize(call, query, "nodes", |rows| async move {
         let CatalogRows { nodes, instances, checks } = rows;
-        call.printed(&call.filtered(join(nodes, instances, checks), NODE_ROW).await?)
+        call.serialize_json(&call.filtered(join(nodes, instances, checks), NODE_ROW).await?)
     })
     .await?;
     finish(call, reply, &meta).await
 }
 
 /// `/v1/internal/ui/node/NAME`: responds with an empty 404 for an unknown node.
-pub(super) async fn node(call: Call) -> Result<Reply, Failure> {
+pub(super) async fn node(call: Call) -> Result<Reply, HttpError> {
     let ((scope, namespace), node) =
-        (call.scope().listed_rows()?, call.named("Missing node name")?);
+        (call.scope().catalog_namespace_for_list()?, call.required_suffix("Missing node name")?);
     let query = (
         query::NodeServices {
             scope: scope.clone(),
@@ -60,7 +62,7 @@ pub(super) async fn node(call: Call) -> Result<Reply, Failure> {
     );
     let ((found, checks), mut meta) = call.read(&query).await?.into_parts();
     // The header would reveal that a hidden node exists.
-    meta.is_cut &= found.is_some();
+    meta.filtered_by_acls &= found.is_some();
     let reply = match found {
         Some((node, services)) => call.json(&NodeRow::new(node, services, checks))?,
         None => Reply::bare(StatusCode::NOT_FOUND),
@@ -70,7 +72,7 @@ pub(super) async fn node(call: Call) -> Result<Reply, Failure> {
 
 /// `/v1/internal/ui/catalog-overview`: counts local objects, or with `?peer=` that peer's. Never
 /// blocks.
-pub(super) async fn catalog_overview(call: Call) -> Result<Reply, Failure> {
+pub(super) async fn catalog_overview(call: Call) -> Result<Reply, HttpError> {
     let Tenancy { partition, namespace } = call.scope().partition_wide()?;
     let scope = Scope { partition, peer: call.peer().into() };
     let query = query::CatalogOverview { scope, namespace };

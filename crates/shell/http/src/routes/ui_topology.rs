@@ -13,29 +13,31 @@ use super::{
     intentions::default_policy,
     ui_rows::{self, finish},
 };
-use crate::{call::Call, error::Failure, response::reply::Reply, shape::ui_topology::World};
+use crate::{
+    call::Call, error::HttpError, response::reply::Reply, shape::ui_topology::TopologyInputs,
+};
 
 /// Returns a service's upstreams and downstreams. With `?peer=`, returns the local downstreams of
 /// an imported service.
-pub(super) async fn service(call: Call) -> Result<Reply, Failure> {
-    let name = call.named("Missing service name")?;
+pub(super) async fn service(call: Call) -> Result<Reply, HttpError> {
+    let name = call.required_suffix("Missing service name")?;
     if !call.params.has("kind") {
-        return Err(Failure::bad_request("Missing service kind"));
+        return Err(HttpError::bad_request("Missing service kind"));
     }
     match call.params.get("kind") {
         "" | INGRESS_GATEWAY | "api-gateway" => {}
-        kind => return Err(Failure::bad_request(format!("Unsupported service kind {kind:?}"))),
+        kind => return Err(HttpError::bad_request(format!("Unsupported service kind {kind:?}"))),
     }
     let (request, tenancy) = (call.read_request()?, call.tenancy()?);
-    let read = call.ask(&question(&call, &tenancy, &name), request).await?;
+    let read = call.query(&topology_query(&call, &tenancy, &name), request).await?;
     let (((intentions, service, global), (gateways, local, catalogs)), meta) = read.into_parts();
     let instances: Vec<_> = local.into_iter().flatten().chain(catalogs.instances).collect();
     let gateways = gateways.unwrap_or_default();
     let protocol = match call.peer() {
-        "" => of_entries(service.as_deref(), global.as_deref()),
-        peer => of_imported(&instances, &name, &tenancy.namespace, peer),
+        "" => local_protocol(service.as_deref(), global.as_deref()),
+        peer => imported_protocol(&instances, &name, &tenancy.namespace, peer),
     };
-    let world = World {
+    let world = TopologyInputs {
         instances: &instances,
         intentions: &by_precedence(intentions.iter().map(|entry| &**entry)),
         default_allows: default_policy(&call).allows(),
@@ -43,14 +45,14 @@ pub(super) async fn service(call: Call) -> Result<Reply, Failure> {
         datacenter: call.datacenter(),
         partition: &tenancy.partition,
     };
-    let mut topology = world.around([&name, &tenancy.namespace, call.peer()], protocol);
-    topology.filtered_by_acls = meta.is_cut;
+    let mut topology = world.topology([&name, &tenancy.namespace, call.peer()], protocol);
+    topology.filtered_by_acls = meta.filtered_by_acls;
     finish(&call, call.json(&topology)?, &meta).await
 }
 
 /// Builds the query for intentions, the entries that set the service's protocol, and instances.
 /// Downstreams are always local, so local instances are read even with `?peer=`.
-fn question(call: &Call, tenancy: &Tenancy, name: &Str) -> TopologyQuery {
+fn topology_query(call: &Call, tenancy: &Tenancy, name: &Str) -> TopologyQuery {
     let entry = |tenancy: &Tenancy, kind: &str, name: &str| query::ConfigEntryGet {
         tenancy: tenancy.clone(),
         kind: kind.into(),
@@ -58,7 +60,7 @@ fn question(call: &Call, tenancy: &Tenancy, name: &Str) -> TopologyQuery {
     };
     // Downstreams may be in other namespaces.
     let partition = &tenancy.partition;
-    let everywhere = Tenancy::everywhere(partition);
+    let wildcard = Tenancy::all_namespaces(partition);
     let global = entry(&Tenancy::of_partition(partition), "proxy-defaults", "global");
     let service = match call.peer() {
         "" => entry(tenancy, "service-defaults", name),
@@ -70,35 +72,40 @@ fn question(call: &Call, tenancy: &Tenancy, name: &Str) -> TopologyQuery {
     let gateways = is_local.then(|| query::AllGatewayServices { partition: partition.clone() });
     let local = (!is_local).then(|| query::InstanceList {
         scope: Scope::local(partition),
-        namespace: everywhere.namespace.clone(),
+        namespace: wildcard.namespace.clone(),
     });
-    let catalogs = ui_rows::about(call, &everywhere, CatalogTables::Instances);
-    ((query::IntentionList { tenancy: everywhere }, service, global), (gateways, local, catalogs))
+    let catalogs = ui_rows::catalog_query(call, &wildcard, CatalogTables::Instances);
+    ((query::IntentionList { tenancy: wildcard }, service, global), (gateways, local, catalogs))
 }
 
 /// Returns the protocol of a local service from its config entries.
-fn of_entries(service: Option<&ConfigEntry>, global: Option<&ConfigEntry>) -> Str {
-    let own = match service {
+fn local_protocol(service: Option<&ConfigEntry>, global: Option<&ConfigEntry>) -> Str {
+    let service_defaults = match service {
         Some(ConfigEntry::ServiceDefaults(entry)) => Some(entry),
         _ => None,
     };
-    let general = match global {
+    let proxy_defaults = match global {
         Some(ConfigEntry::ProxyDefaults(entry)) => Some(entry),
         _ => None,
     };
-    discovery_chain::protocol(own, general).into()
+    discovery_chain::protocol(service_defaults, proxy_defaults).into()
 }
 
 /// Returns the protocol of an imported service from its instances' peer metadata.
-fn of_imported(instances: &[CheckServiceNode], name: &str, namespace: &str, peer: &str) -> Str {
-    let said = |instance: &CheckServiceNode| {
+fn imported_protocol(
+    instances: &[CheckServiceNode],
+    name: &str,
+    namespace: &str,
+    peer: &str,
+) -> Str {
+    let protocol = |instance: &CheckServiceNode| {
         let service = &instance.service;
-        let is_it = (&*service.service, &*service.namespace) == (name, namespace)
+        let is_match = (&*service.service, &*service.namespace) == (name, namespace)
             && service.peer_name.eq_ignore_ascii_case(peer);
-        let meta = service.connect.peer_meta.as_ref().filter(|_| is_it)?;
+        let meta = service.connect.peer_meta.as_ref().filter(|_| is_match)?;
         Some(meta.protocol.clone()).filter(|protocol| !protocol.is_empty())
     };
-    instances.iter().find_map(said).unwrap_or_else(|| Arc::from(discovery_chain::TCP))
+    instances.iter().find_map(protocol).unwrap_or_else(|| Arc::from(discovery_chain::TCP))
 }
 
 #[cfg(test)]
@@ -115,10 +122,10 @@ mod tests {
         };
         let global = entry(json!({"Kind": "proxy-defaults", "Name": "global",
             "Config": {"protocol": "http"}}));
-        assert_eq!(&*of_entries(None, None), "tcp");
-        assert_eq!(&*of_entries(None, Some(&global)), "http");
-        assert_eq!(&*of_entries(Some(&service("")), Some(&global)), "tcp");
-        assert_eq!(&*of_entries(Some(&service("grpc")), Some(&global)), "grpc");
+        assert_eq!(&*local_protocol(None, None), "tcp");
+        assert_eq!(&*local_protocol(None, Some(&global)), "http");
+        assert_eq!(&*local_protocol(Some(&service("")), Some(&global)), "tcp");
+        assert_eq!(&*local_protocol(Some(&service("grpc")), Some(&global)), "grpc");
     }
 
     #[test]
@@ -131,7 +138,7 @@ mod tests {
         }))
         .unwrap();
         let instances = [instance];
-        assert_eq!(&*of_imported(&instances, "db", "default", "East"), "http2");
-        assert_eq!(&*of_imported(&instances, "db", "default", "west"), "tcp");
+        assert_eq!(&*imported_protocol(&instances, "db", "default", "East"), "http2");
+        assert_eq!(&*imported_protocol(&instances, "db", "default", "west"), "tcp");
     }
 }

@@ -8,8 +8,10 @@ use syntax::decoder::Fields;
 
 use crate::{
     call::Call,
-    error::Failure,
-    request::{decode::UNDECODABLE, read_options::require_own, tenancy::InBody},
+    error::HttpError,
+    request::{
+        decode::DECODE_FAILED, read_options::require_local_datacenter, tenancy::BodyTenancy,
+    },
     response::reply::Reply,
 };
 
@@ -23,7 +25,7 @@ struct Body {
 
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct Assigned {
+struct AssignResponse {
     found: bool,
     /// The services that had one of these addresses before.
     unassigned_from: Option<Vec<PeeredName>>,
@@ -42,17 +44,17 @@ impl Body {
 }
 
 /// `PUT /v1/internal/service-virtual-ip`
-pub(super) async fn assign(call: Call) -> Result<Reply, Failure> {
-    let body = call.decode(UNDECODABLE, Body::read)?;
+pub(super) async fn assign(call: Call) -> Result<Reply, HttpError> {
+    let body = call.decode(DECODE_FAILED, Body::read)?;
     call.require_datacenter()?;
     let Body { service, addresses, datacenter, partition, namespace } = body;
-    require_own(&datacenter, call.datacenter())?;
-    let tenancy = call.scope().tenancy_with(&[InBody::new(&partition, &namespace)])?;
+    require_local_datacenter(&datacenter, call.datacenter())?;
+    let tenancy = call.scope().tenancy_with(&[BodyTenancy::new(&partition, &namespace)])?;
     match call.command(Command::VirtualAddressesPut { tenancy, service, addresses }).await? {
-        Accepted::Reassigned(others) => call.json(&Assigned {
+        Accepted::Reassigned(others) => call.json(&AssignResponse {
             found: others.is_some(),
             unassigned_from: others.filter(|others| !others.is_empty()),
         }),
-        _ => Err(Failure::internal("the store returned the reply of another command")),
+        _ => Err(HttpError::internal("the store returned the reply of another command")),
     }
 }

@@ -15,7 +15,7 @@ use super::is_default;
 /// A token in a response. The query has already redacted the secret if the caller may not see it.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
-pub(crate) struct ShownToken<'t> {
+pub(crate) struct TokenResponse<'t> {
     #[serde(rename = "AccessorID")]
     accessor_id: &'t str,
     #[serde(rename = "SecretID")]
@@ -44,7 +44,7 @@ pub(crate) struct ShownToken<'t> {
     modify_index: u64,
 }
 
-impl<'t> ShownToken<'t> {
+impl<'t> TokenResponse<'t> {
     /// Converts tokens for a list, omitting expired ones.
     pub(crate) fn listed(tokens: &'t [Arc<Token>], now: Timestamp) -> Vec<Self> {
         let valid = tokens.iter().filter(|token| !token.is_expired(now));
@@ -56,7 +56,7 @@ fn is_empty(links: &[Link]) -> bool {
     links.is_empty()
 }
 
-impl<'t> From<&'t Token> for ShownToken<'t> {
+impl<'t> From<&'t Token> for TokenResponse<'t> {
     fn from(token: &'t Token) -> Self {
         Self {
             accessor_id: &token.accessor_id,
@@ -82,14 +82,14 @@ impl<'t> From<&'t Token> for ShownToken<'t> {
 
 /// The bootstrap token. Legacy clients read its secret from `ID`.
 #[derive(Debug, Serialize)]
-pub(crate) struct FirstToken<'t> {
+pub(crate) struct BootstrapResponse<'t> {
     #[serde(rename = "ID")]
     id: &'t str,
     #[serde(flatten)]
-    token: ShownToken<'t>,
+    token: TokenResponse<'t>,
 }
 
-impl<'t> From<&'t Token> for FirstToken<'t> {
+impl<'t> From<&'t Token> for BootstrapResponse<'t> {
     fn from(token: &'t Token) -> Self {
         Self { id: token.secret_id.expose(), token: token.into() }
     }
@@ -98,9 +98,9 @@ impl<'t> From<&'t Token> for FirstToken<'t> {
 /// A token with its resolved policies and roles, and the agent's default policy.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
-pub(crate) struct ShownExpandedToken<'t> {
+pub(crate) struct ExpandedTokenResponse<'t> {
     #[serde(flatten)]
-    token: ShownToken<'t>,
+    token: TokenResponse<'t>,
     expanded_policies: &'t [Arc<Policy>],
     expanded_roles: &'t [Arc<Role>],
     #[serde(rename = "NamespaceDefaultPolicyIDs")]
@@ -114,7 +114,7 @@ pub(crate) struct ShownExpandedToken<'t> {
     resolved_by_agent: &'t str,
 }
 
-impl<'t> ShownExpandedToken<'t> {
+impl<'t> ExpandedTokenResponse<'t> {
     pub(crate) fn new(
         expanded: &'t ExpandedToken,
         default_policy: &'t str,
@@ -189,7 +189,7 @@ pub(crate) fn template(template: &Template) -> Value {
 
 /// Returns all templates, keyed by name.
 pub(crate) fn templates() -> Value {
-    TEMPLATES.iter().map(|one| (one.name.to_owned(), template(one))).collect()
+    TEMPLATES.iter().map(|item| (item.name.to_owned(), template(item))).collect()
 }
 
 #[cfg(test)]
@@ -202,9 +202,9 @@ mod tests {
     #[test]
     fn list_omits_expired_tokens() {
         let token = Token::new(&Tenancy::default(), "a".into(), Secret::default());
-        let ending = Token { expiration_time: Some(Timestamp(5)), ..token.clone() };
-        let tokens = [Arc::new(token), Arc::new(ending)];
-        let listed = |now| ShownToken::listed(&tokens, Timestamp(now)).len();
+        let expiring = Token { expiration_time: Some(Timestamp(5)), ..token.clone() };
+        let tokens = [Arc::new(token), Arc::new(expiring)];
+        let listed = |now| TokenResponse::listed(&tokens, Timestamp(now)).len();
         assert_eq!((listed(4), listed(5)), (2, 1));
     }
 }

@@ -53,7 +53,7 @@ impl AgentSelf {
     /// `services` and `checks` are the numbers of this agent's own services and checks.
     pub(crate) fn new(agent: &Agent, services: usize, checks: usize) -> Self {
         let (config, node) = (agent.config(), agent.local().node());
-        let ports = &agent.first_config().ports;
+        let ports = &agent.startup_config().ports;
         Self {
             config: SelfConfig {
                 datacenter: node.datacenter.clone(),
@@ -68,7 +68,7 @@ impl AgentSelf {
             },
             debug_config: debug_config(agent),
             coord: Coordinate::default(),
-            member: Member::own(agent),
+            member: Member::local(agent),
             stats: stats(agent, services, checks),
             meta: BTreeMap::clone(&node.meta),
             xds: xds(ports.grpc, ports.grpc_tls),

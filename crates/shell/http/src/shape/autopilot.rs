@@ -71,31 +71,31 @@ struct StateRow {
 
 /// Returns the overall health and the failure tolerance.
 fn summary(servers: &[ServerHealth]) -> (bool, usize) {
-    let voters = servers.iter().filter(|one| one.server.is_voter);
-    let healthy = voters.clone().filter(|one| one.is_healthy).count();
-    (servers.iter().all(|one| one.is_healthy), failure_tolerance(voters.count(), healthy))
+    let voters = servers.iter().filter(|health| health.server.is_voter);
+    let healthy = voters.clone().filter(|health| health.is_healthy).count();
+    (servers.iter().all(|health| health.is_healthy), failure_tolerance(voters.count(), healthy))
 }
 
-fn shown(span: Duration) -> String {
-    GoDuration::from_std(span).to_string()
+fn format_duration(duration: Duration) -> String {
+    GoDuration::from_std(duration).to_string()
 }
 
 impl From<Vec<ServerHealth>> for Health {
     fn from(servers: Vec<ServerHealth>) -> Self {
         let (healthy, failure_tolerance) = summary(&servers);
-        let row = |one: ServerHealth| HealthRow {
-            id: one.server.id,
-            name: one.server.node,
-            address: one.server.address,
+        let row = |health: ServerHealth| HealthRow {
+            id: health.server.id,
+            name: health.server.node,
+            address: health.server.address,
             serf_status: ALIVE,
-            version: one.version,
-            leader: one.server.is_leader,
-            last_contact: shown(one.last_contact),
-            last_term: one.last_term,
-            last_index: one.last_index,
-            healthy: one.is_healthy,
-            voter: one.server.is_voter,
-            stable_since: Timestamp((one.stable_since.0 + SECOND / 2) / SECOND * SECOND),
+            version: health.version,
+            leader: health.server.is_leader,
+            last_contact: format_duration(health.last_contact),
+            last_term: health.last_term,
+            last_index: health.last_index,
+            healthy: health.is_healthy,
+            voter: health.server.is_voter,
+            stable_since: Timestamp((health.stable_since.0 + SECOND / 2) / SECOND * SECOND),
         };
         Self { healthy, failure_tolerance, servers: servers.into_iter().map(row).collect() }
     }
@@ -104,33 +104,34 @@ impl From<Vec<ServerHealth>> for Health {
 impl From<Vec<ServerHealth>> for State {
     fn from(servers: Vec<ServerHealth>) -> Self {
         let (healthy, failure_tolerance) = summary(&servers);
-        let ids = |is_wanted: fn(&ServerHealth) -> bool| {
-            let wanted = servers.iter().filter(|one| is_wanted(one));
-            wanted.map(|one| one.server.id.clone()).collect::<Vec<_>>()
+        let ids = |predicate: fn(&ServerHealth) -> bool| {
+            let matching = servers.iter().filter(|health| predicate(health));
+            matching.map(|health| health.server.id.clone()).collect::<Vec<_>>()
         };
-        let (voters, leaders) = (ids(|one| one.server.is_voter), ids(|one| one.server.is_leader));
-        let row = |one: ServerHealth| {
+        let (voters, leaders) =
+            (ids(|health| health.server.is_voter), ids(|health| health.server.is_leader));
+        let row = |health: ServerHealth| {
             let row = StateRow {
-                id: one.server.id.clone(),
-                name: one.server.node,
-                address: one.server.address,
+                id: health.server.id.clone(),
+                name: health.server.node,
+                address: health.server.address,
                 node_status: ALIVE,
-                version: one.version,
-                last_contact: shown(one.last_contact),
-                last_term: one.last_term,
-                last_index: one.last_index,
-                healthy: one.is_healthy,
-                stable_since: one.stable_since,
+                version: health.version,
+                last_contact: format_duration(health.last_contact),
+                last_term: health.last_term,
+                last_index: health.last_index,
+                healthy: health.is_healthy,
+                stable_since: health.stable_since,
                 read_replica: false,
-                status: match (one.server.is_leader, one.server.is_voter) {
+                status: match (health.server.is_leader, health.server.is_voter) {
                     (true, _) => "leader",
                     (false, true) => "voter",
                     (false, false) => "non-voter",
                 },
-                meta: one.meta,
+                meta: health.meta,
                 node_type: "voter",
             };
-            (one.server.id, row)
+            (health.server.id, row)
         };
         Self {
             healthy,

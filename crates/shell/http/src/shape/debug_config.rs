@@ -23,9 +23,11 @@ pub(crate) fn debug_config(agent: &Agent) -> Map<String, Value> {
     let mut all: Map<String, Value> = serde_json::from_str(FIXED).unwrap_or_default();
     let config = agent.config();
     for (name, key) in KEYS {
-        put(&mut all, name, without_secrets(config.settings.shown(key)));
+        put(&mut all, name, without_secrets(config.settings.display_value(key)));
     }
-    for (name, value) in addresses(agent).into_iter().chain(identity(agent)).chain(rules(agent)) {
+    for (name, value) in
+        addresses(agent).into_iter().chain(identity(agent)).chain(derived_settings(agent))
+    {
         put(&mut all, name, value);
     }
     all.sort_keys();
@@ -49,7 +51,7 @@ fn put(object: &mut Map<String, Value>, name: &str, value: Value) {
 /// secret_access_key=…`, and the user info of URLs.
 pub(crate) fn without_secrets(value: Value) -> Value {
     let word = |word: &str| match word.split_once('=') {
-        _ if word.contains("://") => without_user(word),
+        _ if word.contains("://") => redact_user_info(word),
         Some((name, _))
             if ["key", "secret", "token", "password"].iter().any(|part| name.contains(part)) =>
         {
@@ -67,7 +69,7 @@ pub(crate) fn without_secrets(value: Value) -> Value {
 }
 
 /// Turns `https://me:password@host/path` into `https://hidden@host/path`.
-fn without_user(address: &str) -> String {
+fn redact_user_info(address: &str) -> String {
     let (scheme, rest) = address.split_once("://").unwrap_or_default();
     let (host, path) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
     match host.rsplit_once('@') {
@@ -85,8 +87,8 @@ fn addresses(agent: &Agent) -> Vec<(&'static str, Value)> {
     let (cluster, listeners, ports) = (&config.cluster, &config.listeners, &config.ports);
     // Unix socket addresses already have a scheme.
     let listed = |list: &[_]| {
-        let shown = list.iter().map(ToString::to_string);
-        shown
+        let rendered = list.iter().map(ToString::to_string);
+        rendered
             .map(|text| if text.starts_with("unix:") { text } else { tcp(text) })
             .collect::<Vec<_>>()
     };
@@ -94,7 +96,7 @@ fn addresses(agent: &Agent) -> Vec<(&'static str, Value)> {
         listeners.dns.iter().map(move |address| format!("{protocol}://{address}"))
     };
     let port = |port: Option<u16>| json!(port.map_or(-1, i32::from));
-    let maybe = |address: Option<SocketAddr>| json!(address.map(tcp).unwrap_or_default());
+    let optional_tcp = |address: Option<SocketAddr>| json!(address.map(tcp).unwrap_or_default());
     vec![
         ("AdvertiseAddrLAN", json!(cluster.advertise_lan)),
         ("AdvertiseAddrWAN", json!(cluster.advertise_wan)),
@@ -113,9 +115,9 @@ fn addresses(agent: &Agent) -> Vec<(&'static str, Value)> {
         ("RPCAdvertiseAddr", json!(tcp(cluster.rpc_advertise))),
         ("RPCBindAddr", json!(tcp(cluster.rpc_bind))),
         ("SerfAdvertiseAddrLAN", json!(tcp(cluster.serf_lan_advertise))),
-        ("SerfAdvertiseAddrWAN", maybe(cluster.serf_wan_advertise)),
+        ("SerfAdvertiseAddrWAN", optional_tcp(cluster.serf_wan_advertise)),
         ("SerfBindAddrLAN", json!(tcp(cluster.serf_lan_bind))),
-        ("SerfBindAddrWAN", maybe(cluster.serf_wan_bind)),
+        ("SerfBindAddrWAN", optional_tcp(cluster.serf_wan_bind)),
         ("SerfPortLAN", json!(ports.serf_lan)),
         ("SerfPortWAN", port(ports.serf_wan)),
         ("ServerPort", json!(ports.server)),
@@ -126,7 +128,8 @@ fn addresses(agent: &Agent) -> Vec<(&'static str, Value)> {
 fn identity(agent: &Agent) -> Vec<(&'static str, Value)> {
     let config = agent.config();
     let (node, data_dir) = (&config.node, json!(config.data_dir.clone().unwrap_or_default()));
-    let locality = ["locality.region", "locality.zone"].map(|key| config.settings.shown(key));
+    let locality =
+        ["locality.region", "locality.zone"].map(|key| config.settings.display_value(key));
     let locality = match locality {
         [region, zone] if region == "" && zone == "" => Value::Null,
         [region, zone] => json!({"Region": region, "Zone": zone}),
@@ -151,11 +154,11 @@ fn identity(agent: &Agent) -> Vec<(&'static str, Value)> {
     ]
 }
 
-fn rules(agent: &Agent) -> Vec<(&'static str, Value)> {
+fn derived_settings(agent: &Agent) -> Vec<(&'static str, Value)> {
     let config = agent.config();
     // Consul scales these timeouts by `raft_multiplier`.
     let raft = |millis: u32| {
-        let multiplier = config.settings.shown("performance.raft_multiplier").as_u64();
+        let multiplier = config.settings.display_value("performance.raft_multiplier").as_u64();
         let scale = multiplier.and_then(|it| u32::try_from(it).ok()).unwrap_or(1);
         json!(GoDuration::from_std(Duration::from_millis(millis.into()) * scale).to_string())
     };
@@ -164,7 +167,10 @@ fn rules(agent: &Agent) -> Vec<(&'static str, Value)> {
     vec![
         ("Bootstrap", json!(config.bootstrap)),
         ("BootstrapExpect", json!(config.bootstrap_expect)),
-        ("Checks", definitions.checks.iter().map(|check| named(&check.object)).collect()),
+        (
+            "Checks",
+            definitions.checks.iter().map(|check| definition_summary(&check.object)).collect(),
+        ),
         ("ConnectEnabled", json!(config.connect.enabled)),
         ("ConsulRaftElectionTimeout", raft(1_000)),
         ("ConsulRaftHeartbeatTimeout", raft(1_000)),
@@ -182,7 +188,14 @@ fn rules(agent: &Agent) -> Vec<(&'static str, Value)> {
         ("ServerMode", json!(config.server)),
         // Watch definitions may contain secrets; Consul omits their content too.
         ("Watches", config.watches.iter().map(|_| json!({})).collect()),
-        ("Services", definitions.services.iter().map(|service| named(&service.object)).collect()),
+        (
+            "Services",
+            definitions
+                .services
+                .iter()
+                .map(|service| definition_summary(&service.object))
+                .collect(),
+        ),
         ("SkipLeaveOnInt", json!(config.leave.skip_on_interrupt)),
         ("TLS.Domain", json!(config.dns.domain)),
         ("TLS.GRPC", tls(agent, "grpc")),
@@ -199,10 +212,10 @@ fn rules(agent: &Agent) -> Vec<(&'static str, Value)> {
 
 /// Summarizes a configured service or check by ID and name. Other fields, including headers, may
 /// contain tokens.
-fn named(definition: &Map<String, Value>) -> Value {
+fn definition_summary(definition: &Map<String, Value>) -> Value {
     let text = |name: &str| {
-        let typed = definition.iter().find(|(key, _)| key.eq_ignore_ascii_case(name));
-        typed.map_or_else(|| json!(""), |(_, value)| value.clone())
+        let input = definition.iter().find(|(key, _)| key.eq_ignore_ascii_case(name));
+        input.map_or_else(|| json!(""), |(_, value)| value.clone())
     };
     json!({"ID": text("id"), "Name": text("name"), "Token": HIDDEN})
 }
@@ -211,9 +224,9 @@ fn named(definition: &Map<String, Value>) -> Value {
 fn tls(agent: &Agent, section: &str) -> Value {
     let config = agent.config();
     let setting = |name: &str| {
-        let [own, common] = [section, "defaults"]
-            .map(|section| config.settings.shown(&format!("tls.{section}.{name}")));
-        if own == "" || own == false { common } else { own }
+        let [specific, common] = [section, "defaults"]
+            .map(|section| config.settings.display_value(&format!("tls.{section}.{name}")));
+        if specific == "" || specific == false { common } else { specific }
     };
     let suites = setting("tls_cipher_suites");
     let suites = suites.as_str().unwrap_or_default().split(',').map(str::trim);
@@ -238,16 +251,16 @@ mod tests {
 
     #[test]
     fn redacts_auto_join_and_url_secrets() {
-        let typed =
+        let input =
             json!(["10.0.0.1", "provider=aws tag_key=x secret_access_key=hunter2 region=r"]);
-        let shown =
+        let rendered =
             json!(["10.0.0.1", "provider=aws tag_key=hidden secret_access_key=hidden region=r"]);
-        assert_eq!(without_secrets(typed), shown);
-        for (typed, shown) in [
+        assert_eq!(without_secrets(input), rendered);
+        for (input, rendered) in [
             ("http://me:hunter2@prometheus:9090/a@b", "http://hidden@prometheus:9090/a@b"),
             ("http://prometheus:9090/?a=b@c", "http://prometheus:9090/?a=b@c"),
         ] {
-            assert_eq!(without_secrets(json!(typed)), json!(shown));
+            assert_eq!(without_secrets(json!(input)), json!(rendered));
         }
     }
 

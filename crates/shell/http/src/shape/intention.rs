@@ -6,7 +6,7 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use model::{
     Str, Timestamp,
     acl::hmac,
-    config_entry::{Action, JwtRequirement, Permission},
+    config_entry::{Action, IntentionPermission, JwtRequirement},
     intention,
 };
 use serde::Serialize;
@@ -35,7 +35,7 @@ pub(crate) struct Intention {
     #[serde(skip_serializing_if = "Option::is_none")]
     action: Option<Action>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    permissions: Vec<Permission>,
+    permissions: Vec<IntentionPermission>,
     #[serde(rename = "JWT", skip_serializing_if = "Option::is_none")]
     jwt: Option<JwtRequirement>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
@@ -104,9 +104,9 @@ mod tests {
         entry.set_tenancy(&model::Tenancy::default());
         entry.normalise().unwrap();
         entry.set_indexes(37, 37);
-        let printed: Vec<Intention> =
+        let intentions: Vec<Intention> =
             intention::by_precedence([&entry]).iter().map(Intention::from).collect();
         let expected = r#"[{"SourceNS":"default","SourceName":"frontend-service","DestinationNS":"default","DestinationName":"backend-service","SourcePeer":"cluster-02","SourceType":"consul","Action":"allow","Precedence":9,"CreateIndex":37,"ModifyIndex":37}]"#;
-        assert_eq!(serde_json::to_string(&printed).unwrap(), expected);
+        assert_eq!(serde_json::to_string(&intentions).unwrap(), expected);
     }
 }

@@ -1,13 +1,13 @@
 //! The response of `/v1/connect/intentions/check`.
 
-use mesh::{Callers, Decision};
+use mesh::{Decision, InboundPolicy};
 use model::intention::Caller;
 use serde::Serialize;
 
 /// The result of an intention check.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
-pub(crate) struct CheckAnswer {
+pub(crate) struct IntentionCheckResponse {
     allowed: bool,
     /// Present only with `?explain`, like `intentions`.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -18,17 +18,17 @@ pub(crate) struct CheckAnswer {
     intentions: Option<Vec<String>>,
 }
 
-impl CheckAnswer {
-    pub(crate) const fn of(decision: &Decision) -> Self {
+impl IntentionCheckResponse {
+    pub(crate) const fn new(decision: &Decision) -> Self {
         Self { allowed: decision.allowed, reason: None, intentions: None }
     }
 
-    pub(crate) fn explained(decision: Decision, caller: &Caller, callers: &Callers) -> Self {
-        let about = callers.rules.iter().filter(|rule| rule.is_from(caller));
+    pub(crate) fn explained(decision: Decision, caller: &Caller, callers: &InboundPolicy) -> Self {
+        let matching = callers.rules.iter().filter(|rule| rule.is_from(caller));
         Self {
             allowed: decision.allowed,
             reason: Some(decision.reason),
-            intentions: Some(about.map(ToString::to_string).collect()),
+            intentions: Some(matching.map(ToString::to_string).collect()),
         }
     }
 }

@@ -6,7 +6,7 @@ use agent::{Pool, PoolError};
 use model::{GossipKey, Node, Str};
 use serde::Serialize;
 
-use crate::error::Failure;
+use crate::error::HttpError;
 
 /// The keys of a gossip pool, each with the number of members that have it.
 #[derive(Clone, Debug, Serialize)]
@@ -24,23 +24,23 @@ pub(crate) struct PoolKeys {
 impl PoolKeys {
     /// Describes a single-member pool. The first of `keys` is the primary key.
     pub(crate) fn new(pool: Pool, datacenter: &Str, keys: &[GossipKey]) -> Self {
-        let counted = |keys: &[GossipKey]| keys.iter().map(|key| (key.expose(), 1)).collect();
+        let with_counts = |keys: &[GossipKey]| keys.iter().map(|key| (key.expose(), 1)).collect();
         Self {
             is_wan: pool == Pool::Wan,
             datacenter: datacenter.clone(),
             segment: "",
-            keys: counted(keys),
-            primary_keys: counted(keys.get(..1).unwrap_or_default()),
+            keys: with_counts(keys),
+            primary_keys: with_counts(keys.get(..1).unwrap_or_default()),
             num_nodes: 1,
         }
     }
 }
 
 /// Fails if any pool failed, listing the errors in Consul's multi-error format.
-pub(crate) fn failure<'e>(
+pub(crate) fn check_pool_errors<'e>(
     pools: impl Iterator<Item = (Pool, Option<&'e PoolError>)>,
     node: &Node,
-) -> Result<(), Failure> {
+) -> Result<(), HttpError> {
     let mut errors = Vec::new();
     for (pool, error) in pools {
         let (name, datacenter) = (&node.node, &node.datacenter);
@@ -51,7 +51,7 @@ pub(crate) fn failure<'e>(
         match error {
             None => {}
             Some(PoolError::Unreadable(cause)) => errors.push(format!("{title} error: {cause}")),
-            Some(PoolError::Refused(cause)) => {
+            Some(PoolError::Rejected(cause)) => {
                 errors.push(format!("{title} error: 1/1 nodes reported failure"));
                 errors.push(format!("{name}: {cause}"));
             }
@@ -63,5 +63,5 @@ pub(crate) fn failure<'e>(
     let lines: Vec<String> = errors.iter().map(|error| format!("\t* {error}\n")).collect();
     let count = errors.len();
     let errors = if count == 1 { "error" } else { "errors" };
-    Err(Failure::internal(format!("{count} {errors} occurred:\n{}\n", lines.concat())))
+    Err(HttpError::internal(format!("{count} {errors} occurred:\n{}\n", lines.concat())))
 }

@@ -29,19 +29,19 @@ pub(crate) struct Member {
 
 impl Member {
     /// Returns this agent as a member of the WAN pool, or `None` if WAN gossip is disabled.
-    pub(crate) fn own_in_wan(agent: &Agent) -> Option<Self> {
+    pub(crate) fn local_wan(agent: &Agent) -> Option<Self> {
         let config = agent.config();
         config.ports.serf_wan?;
         let address = config.cluster.serf_wan_advertise?;
-        let own = Self::own(agent);
-        let mut tags = own.tags;
+        let lan = Self::local(agent);
+        let mut tags = lan.tags;
         tags.remove("wan_join_port");
-        let name = format!("{}.{}", own.name, config.node.datacenter);
-        Some(Self { name, addr: address.ip().to_string(), port: address.port(), tags, ..own })
+        let name = format!("{}.{}", lan.name, config.node.datacenter);
+        Some(Self { name, addr: address.ip().to_string(), port: address.port(), tags, ..lan })
     }
 
     /// Returns this agent as a LAN member, always `alive`.
-    pub(crate) fn own(agent: &Agent) -> Self {
+    pub(crate) fn local(agent: &Agent) -> Self {
         let config = agent.config();
         let address = config.cluster.serf_lan_advertise;
         Self {
@@ -50,7 +50,7 @@ impl Member {
             port: address.port(),
             tags: tags(agent),
             status: ALIVE,
-            ..Self::silent()
+            ..Self::base()
         }
     }
 
@@ -71,11 +71,11 @@ impl Member {
             tags.insert("ap", node.partition.to_string());
         }
         let (name, addr) = (node.node.to_string(), node.address.to_string());
-        Self { name, addr, tags, ..Self::silent() }
+        Self { name, addr, tags, ..Self::base() }
     }
 
     /// Returns a `failed` member with only the protocol versions set.
-    fn silent() -> Self {
+    fn base() -> Self {
         Self {
             name: String::new(),
             addr: String::new(),
@@ -94,7 +94,7 @@ impl Member {
 
 fn tags(agent: &Agent) -> BTreeMap<&'static str, String> {
     let (config, node) = (agent.config(), agent.local().node());
-    let ports = &agent.first_config().ports;
+    let ports = &agent.startup_config().ports;
     let mut tags: BTreeMap<&'static str, String> = [
         ("acls", "0".to_owned()),
         ("build", format!("{COMPATIBLE_VERSION}:")),

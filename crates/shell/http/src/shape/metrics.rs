@@ -9,7 +9,7 @@ pub(crate) use prometheus::prometheus;
 use std::collections::BTreeMap;
 
 use agent::{Agent, Gauge};
-use metrics::{Kind, Quantity, Reading};
+use metrics::{Histogram, Kind, Reading};
 use model::Timestamp;
 use serde::Serialize;
 use serde_json::Value;
@@ -56,18 +56,19 @@ struct Sample {
 
 impl Metrics {
     /// Collects the current metrics of `agent`.
-    pub(crate) async fn of(agent: &Agent) -> Self {
+    pub(crate) async fn collect(agent: &Agent) -> Self {
         let names = agent.metric_names();
-        let (began, readings) = agent.metrics().read();
-        let of_kind = |kind: Kind| -> Vec<Sample> {
+        let (interval_start, readings) = agent.metrics().read();
+        let samples_by_kind = |kind: Kind| -> Vec<Sample> {
             let rows =
-                readings.iter().filter(move |row| row.kind == kind && row.lately.count() > 0);
-            rows.filter_map(|row| Some(Sample::new(names.of(row.series.name)?, row))).collect()
+                readings.iter().filter(move |row| row.kind == kind && row.recent.count() > 0);
+            rows.filter_map(|row| Some(Sample::new(names.full_name(row.series.name)?, row)))
+                .collect()
         };
         Self {
-            timestamp: timestamp(began),
-            counters: of_kind(Kind::Counter),
-            samples: of_kind(Kind::Sample),
+            timestamp: timestamp(interval_start),
+            counters: samples_by_kind(Kind::Counter),
+            samples: samples_by_kind(Kind::Sample),
             gauges: agent.gauges().await.into_iter().map(GaugeRow::from).collect(),
             points: [],
         }
@@ -82,17 +83,17 @@ impl From<Gauge> for GaugeRow {
 
 impl Sample {
     fn new(name: String, row: &Reading) -> Self {
-        let lately: &Quantity = &row.lately;
+        let recent: &Histogram = &row.recent;
         Self {
             name,
-            count: lately.count(),
-            rate: lately.sum() / INTERVAL,
-            sum: lately.sum(),
-            min: lately.min(),
-            max: lately.max(),
-            mean: lately.mean(),
-            stddev: lately.deviation(),
-            labels: row.series.shown_labels().into_iter().collect(),
+            count: recent.count(),
+            rate: recent.sum() / INTERVAL,
+            sum: recent.sum(),
+            min: recent.min(),
+            max: recent.max(),
+            mean: recent.mean(),
+            stddev: recent.std_dev(),
+            labels: row.series.display_labels().into_iter().collect(),
         }
     }
 }
@@ -115,11 +116,11 @@ mod tests {
 
     #[test]
     fn sample_has_consul_fields() {
-        let counted = Counted::default();
+        let registry = Counted::default();
         for millis in [1, 3] {
-            counted.measure(Series::of_request("GET", "/v1/kv/"), Duration::from_millis(millis));
+            registry.measure(Series::http_request("GET", "/v1/kv/"), Duration::from_millis(millis));
         }
-        let (_, readings) = counted.read();
+        let (_, readings) = registry.read();
         let sample = Sample::new("consul.api.http".to_owned(), &readings[0]);
         assert_eq!((sample.sum, sample.min, sample.max, sample.mean), (4.0, 1.0, 3.0, 2.0));
         assert_eq!(sample.labels["path"], "v1_kv_");

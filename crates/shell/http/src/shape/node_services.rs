@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use model::{Node, NodeService, Str, agent::RowId};
+use model::{Node, NodeService, Str, agent::ScopedId};
 use serde::Serialize;
 
 /// A node and its service instances, keyed by ID.
@@ -14,11 +14,15 @@ pub(crate) struct NodeServiceMap {
 }
 
 impl NodeServiceMap {
-    /// Builds the map. IDs can collide across namespaces, so with `everywhere` set, keys outside
+    /// Builds the map. IDs can collide across namespaces, so with `all_namespaces` set, keys outside
     /// `default` are `NAMESPACE/ID`.
-    pub(crate) fn new(node: Arc<Node>, services: Vec<Arc<NodeService>>, everywhere: bool) -> Self {
-        let key = |service: &NodeService| match everywhere {
-            true => RowId::of_service(service).to_string().into(),
+    pub(crate) fn new(
+        node: Arc<Node>,
+        services: Vec<Arc<NodeService>>,
+        all_namespaces: bool,
+    ) -> Self {
+        let key = |service: &NodeService| match all_namespaces {
+            true => ScopedId::from_service(service).to_string().into(),
             false => service.id.clone(),
         };
         let services = services.into_iter().map(|service| (key(&service), service)).collect();
@@ -35,8 +39,8 @@ pub(crate) struct NodeServiceList {
 }
 
 impl NodeServiceList {
-    pub(crate) fn new(found: Option<(Arc<Node>, Vec<Arc<NodeService>>)>) -> Self {
-        let (node, services) = found.unzip();
+    pub(crate) fn new(entry: Option<(Arc<Node>, Vec<Arc<NodeService>>)>) -> Self {
+        let (node, services) = entry.unzip();
         Self { node, services }
     }
 }

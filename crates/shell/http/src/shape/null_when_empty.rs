@@ -17,19 +17,19 @@ pub(super) struct NullWhenEmpty<'r, T> {
 impl<T: Serialize> Serialize for NullWhenEmpty<'_, T> {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         match self.is_empty {
-            true => self.row.serialize(Fields { to, null: self.list }),
+            true => self.row.serialize(NullFieldSerializer { to, null_field: self.list }),
             false => self.row.serialize(to),
         }
     }
 }
 
-/// Serializer adapter that forwards struct fields, replacing one with `null`.
-struct Fields<S> {
+/// Serializer adapter that forwards struct fields, replacing one with `null_field`.
+struct NullFieldSerializer<S> {
     to: S,
-    null: &'static str,
+    null_field: &'static str,
 }
 
-impl<S: SerializeStruct> SerializeStruct for Fields<S> {
+impl<S: SerializeStruct> SerializeStruct for NullFieldSerializer<S> {
     type Ok = S::Ok;
     type Error = S::Error;
 
@@ -38,7 +38,7 @@ impl<S: SerializeStruct> SerializeStruct for Fields<S> {
         name: &'static str,
         value: &T,
     ) -> Result<(), S::Error> {
-        match name == self.null {
+        match name == self.null_field {
             true => self.to.serialize_field(name, &()),
             false => self.to.serialize_field(name, value),
         }
@@ -62,7 +62,7 @@ macro_rules! not_a_struct {
     };
 }
 
-impl<S: Serializer> Serializer for Fields<S> {
+impl<S: Serializer> Serializer for NullFieldSerializer<S> {
     type Ok = S::Ok;
     type Error = S::Error;
     type SerializeSeq = Impossible<S::Ok, S::Error>;
@@ -70,7 +70,7 @@ impl<S: Serializer> Serializer for Fields<S> {
     type SerializeTupleStruct = Impossible<S::Ok, S::Error>;
     type SerializeTupleVariant = Impossible<S::Ok, S::Error>;
     type SerializeMap = Impossible<S::Ok, S::Error>;
-    type SerializeStruct = Fields<S::SerializeStruct>;
+    type SerializeStruct = NullFieldSerializer<S::SerializeStruct>;
     type SerializeStructVariant = Impossible<S::Ok, S::Error>;
 
     fn serialize_struct(
@@ -78,8 +78,8 @@ impl<S: Serializer> Serializer for Fields<S> {
         name: &'static str,
         length: usize,
     ) -> Result<Self::SerializeStruct, S::Error> {
-        let Self { to, null } = self;
-        Ok(Fields { to: to.serialize_struct(name, length)?, null })
+        let Self { to, null_field } = self;
+        Ok(NullFieldSerializer { to: to.serialize_struct(name, length)?, null_field })
     }
 
     not_a_struct! {

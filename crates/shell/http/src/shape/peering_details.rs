@@ -9,7 +9,7 @@ use serde::Serialize;
 /// Consul's peering fields plus our extensions.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
-pub(crate) struct KnownPeering<'a> {
+pub(crate) struct PeeringDetails<'a> {
     #[serde(flatten)]
     peering: &'a Peering,
     /// Reason for the last stream failure or rejection; `null` if healthy.
@@ -32,7 +32,7 @@ struct Freshness {
     index: Option<u64>,
 }
 
-impl<'a> KnownPeering<'a> {
+impl<'a> PeeringDetails<'a> {
     pub(crate) fn new(stored: &'a StoredPeering, now: Timestamp) -> Self {
         let live = stored.live.as_ref();
         let freshness = live.and_then(|live| live.freshness);
@@ -40,10 +40,10 @@ impl<'a> KnownPeering<'a> {
             peering: &stored.peering,
             trouble: live.and_then(|live| live.trouble.as_deref()),
             synced: live.is_some_and(|live| live.synced),
-            freshness: freshness.map(|known| Freshness {
-                kind: known.as_str(),
-                age_ms: known.age_millis(now),
-                index: known.index(),
+            freshness: freshness.map(|freshness| Freshness {
+                kind: freshness.as_str(),
+                age_ms: freshness.age_millis(now),
+                index: freshness.index(),
             }),
         }
     }

@@ -7,11 +7,11 @@ use serde::Serialize;
 /// A newly generated token, redacted in `Debug` output.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
-pub(crate) struct TokenAnswer {
+pub(crate) struct PeeringTokenResponse {
     pub(crate) peering_token: String,
 }
 
-impl fmt::Debug for TokenAnswer {
+impl fmt::Debug for PeeringTokenResponse {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("TokenAnswer")
     }

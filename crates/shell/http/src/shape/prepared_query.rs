@@ -15,7 +15,7 @@ use crate::response::meta::Meta;
 /// not read it.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
-pub(crate) struct ShownQuery<'q> {
+pub(crate) struct PreparedQueryView<'q> {
     #[serde(rename = "ID")]
     id: &'q str,
     name: &'q str,
@@ -31,7 +31,7 @@ pub(crate) struct ShownQuery<'q> {
     modify_index: u64,
 }
 
-impl<'q> From<&'q PreparedQuery> for ShownQuery<'q> {
+impl<'q> From<&'q PreparedQuery> for PreparedQueryView<'q> {
     fn from(query: &'q PreparedQuery) -> Self {
         Self {
             id: &query.id,
@@ -39,7 +39,7 @@ impl<'q> From<&'q PreparedQuery> for ShownQuery<'q> {
             session: &query.session,
             token: query.token.expose(),
             template: &query.template,
-            service: service_of(query),
+            service: service_json(query),
             dns: &query.dns,
             partition: &query.partition,
             create_index: query.create_index,
@@ -49,15 +49,15 @@ impl<'q> From<&'q PreparedQuery> for ShownQuery<'q> {
 }
 
 /// Serializes `Service`, preserving `[]` or `{}` instead of `null` where the client sent them.
-fn service_of(query: &PreparedQuery) -> Value {
+fn service_json(query: &PreparedQuery) -> Value {
     let mut service = json!(query.service);
     for name in &query.empty_fields {
-        show_empty(&mut service, name);
+        replace_null_with_empty(&mut service, name);
     }
     service
 }
 
-fn show_empty(service: &mut Value, name: &str) {
+fn replace_null_with_empty(service: &mut Value, name: &str) {
     let (path, empty) = match name {
         "Datacenters" | "Targets" => (format!("/Failover/{name}"), json!([])),
         "NodeMeta" | "ServiceMeta" => (format!("/{name}"), json!({})),
@@ -71,26 +71,26 @@ fn show_empty(service: &mut Value, name: &str) {
 /// Response of the explain endpoint: the query that a name resolves to.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
-pub(crate) struct Explained<'q> {
-    query: ShownQuery<'q>,
+pub(crate) struct ExplainResponse<'q> {
+    query: PreparedQueryView<'q>,
     #[serde(flatten)]
     meta: QueryMeta,
 }
 
-impl<'q> Explained<'q> {
+impl<'q> ExplainResponse<'q> {
     pub(crate) fn new(query: &'q PreparedQuery, meta: &Meta) -> Self {
-        let mut shown = ShownQuery::from(query);
+        let mut view = PreparedQueryView::from(query);
         if query.template.remove_empty_tags {
-            show_empty(&mut shown.service, "Tags");
+            replace_null_with_empty(&mut view.service, "Tags");
         }
-        Self { query: shown, meta: meta.into() }
+        Self { query: view, meta: meta.into() }
     }
 }
 
 /// Result of executing a prepared query.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
-pub(crate) struct Found<'e> {
+pub(crate) struct ExecuteResponse<'e> {
     service: &'e str,
     #[serde(skip_serializing_if = "is_default")]
     namespace: &'e str,
@@ -107,7 +107,7 @@ pub(crate) struct Found<'e> {
     meta: QueryMeta,
 }
 
-impl<'e> Found<'e> {
+impl<'e> ExecuteResponse<'e> {
     pub(crate) fn new(executed: &'e Executed, datacenter: &'e Str, meta: &Meta) -> Self {
         Self {
             service: &executed.service,

@@ -27,7 +27,7 @@ impl From<&Meta> for QueryMeta {
             consistency_level: meta.consistency.unwrap_or_default(),
             not_modified: false,
             backend: 0,
-            is_cut: meta.is_cut,
+            is_cut: meta.filtered_by_acls,
         }
     }
 }

@@ -11,14 +11,14 @@ pub(crate) type Stats = BTreeMap<&'static str, BTreeMap<&'static str, String>>;
 /// Collects the stats. `services` and `checks` count the agent's local registrations.
 pub(crate) fn stats(agent: &Agent, services: usize, checks: usize) -> Stats {
     let (status, node_id) = (agent.cluster().status(), agent.node_id());
-    let own = status.servers.iter().find(|server| &*server.id == node_id);
-    let leader = own.is_some_and(|server| server.is_leader);
-    let address = own.map_or("", |server| &server.address);
+    let local_server = status.servers.iter().find(|server| &*server.id == node_id);
+    let leader = local_server.is_some_and(|server| server.is_leader);
+    let address = local_server.map_or("", |server| &server.address);
     let index = status.index.to_string();
     let section = |pairs: &[(&'static str, String)]| pairs.iter().cloned().collect();
     let text = |text: &str| text.to_owned();
     let cpus = std::thread::available_parallelism().map_or(1, usize::from);
-    let (scripts, ttls) = agent.local().scripts_and_ttls();
+    let (scripts, ttls) = agent.local().count_script_and_ttl_checks();
     let gossip = section(&[
         ("encrypted", text("false")),
         ("failed", text("0")),

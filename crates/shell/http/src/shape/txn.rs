@@ -7,18 +7,18 @@ use serde_json::{Value, json};
 /// The results of all operations, or the errors of those that failed.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
-pub(crate) struct Outcome<'a> {
+pub(crate) struct TxnResponseBody<'a> {
     results: Option<Vec<Row<'a>>>,
     errors: Option<&'a [TxnError]>,
     /// Present only for read-only transactions.
     #[serde(flatten)]
-    read: Option<Reading>,
+    read: Option<ReadMeta>,
 }
 
 /// Query metadata of a read-only transaction, which Consul embeds in the body.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct Reading {
+struct ReadMeta {
     index: u64,
     last_contact: u64,
     known_leader: bool,
@@ -34,11 +34,11 @@ struct Reading {
 #[serde(untagged)]
 enum Row<'a> {
     Stored(&'a TxnResult),
-    Shaped(Value),
+    Adjusted(Value),
 }
 
-impl<'a> Outcome<'a> {
-    pub(crate) fn of(outcome: &'a Result<Vec<TxnResult>, Vec<TxnError>>) -> Self {
+impl<'a> TxnResponseBody<'a> {
+    pub(crate) fn new(outcome: &'a Result<Vec<TxnResult>, Vec<TxnError>>) -> Self {
         match outcome {
             Ok(results) => {
                 Self { results: Some(results.iter().map(row).collect()), errors: None, read: None }
@@ -49,7 +49,7 @@ impl<'a> Outcome<'a> {
 
     /// Adds the query metadata of a read-only transaction.
     pub(crate) fn read(self, known_leader: bool, is_filtered: bool) -> Self {
-        let read = Reading {
+        let read = ReadMeta {
             index: 1,
             last_contact: 0,
             known_leader,
@@ -66,11 +66,11 @@ impl<'a> Outcome<'a> {
 fn row(result: &TxnResult) -> Row<'_> {
     match result {
         TxnResult::Check(check) if check.service_tags.is_empty() => {
-            let mut shaped = serde_json::to_value(&**check).unwrap_or_default();
-            if let Some(tags) = shaped.get_mut("ServiceTags") {
+            let mut adjusted = serde_json::to_value(&**check).unwrap_or_default();
+            if let Some(tags) = adjusted.get_mut("ServiceTags") {
                 *tags = Value::Null;
             }
-            Row::Shaped(json!({ "Check": shaped }))
+            Row::Adjusted(json!({ "Check": adjusted }))
         }
         result => Row::Stored(result),
     }

@@ -54,18 +54,24 @@ pub(crate) fn join(
     instances: Vec<CheckServiceNode>,
     checks: Vec<Arc<HealthCheck>>,
 ) -> Vec<NodeRow> {
-    let mut services_of: BTreeMap<(Str, Str), Vec<Arc<NodeService>>> = BTreeMap::new();
+    let mut services_by_node: BTreeMap<(Str, Str), Vec<Arc<NodeService>>> = BTreeMap::new();
     for CheckServiceNode { node, service, .. } in instances {
-        services_of.entry((node.peer_name.clone(), node.node.clone())).or_default().push(service);
+        services_by_node
+            .entry((node.peer_name.clone(), node.node.clone()))
+            .or_default()
+            .push(service);
     }
-    let mut checks_of: BTreeMap<(Str, Str), Vec<Arc<HealthCheck>>> = BTreeMap::new();
+    let mut checks_by_node: BTreeMap<(Str, Str), Vec<Arc<HealthCheck>>> = BTreeMap::new();
     for check in checks {
-        checks_of.entry((check.peer_name.clone(), check.node.clone())).or_default().push(check);
+        checks_by_node
+            .entry((check.peer_name.clone(), check.node.clone()))
+            .or_default()
+            .push(check);
     }
     let row = |node: Arc<Node>| {
         let key = (node.peer_name.clone(), node.node.clone());
-        let services = services_of.remove(&key).unwrap_or_default();
-        NodeRow::new(node, services, checks_of.remove(&key).unwrap_or_default())
+        let services = services_by_node.remove(&key).unwrap_or_default();
+        NodeRow::new(node, services, checks_by_node.remove(&key).unwrap_or_default())
     };
     nodes.into_iter().map(row).collect()
 }
@@ -73,7 +79,7 @@ pub(crate) fn join(
 /// Serialized form of a row, in output order. Omits the same keys as [`Node`].
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct Printed<'r> {
+struct NodeRowJson<'r> {
     #[serde(rename = "ID")]
     id: &'r str,
     node: &'r str,
@@ -89,7 +95,7 @@ struct Printed<'r> {
 }
 
 impl Serialize for NodeRow {
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let node = &*self.node;
         let services = self.services.iter().map(|row| {
             let is_empty = row.tags.is_empty();
@@ -99,7 +105,7 @@ impl Serialize for NodeRow {
             let is_empty = row.service_tags.is_empty();
             NullWhenEmpty { row: &**row, list: "ServiceTags", is_empty }
         });
-        let printed = Printed {
+        let serialized = NodeRowJson {
             id: &node.id,
             node: &node.node,
             partition: &node.partition,
@@ -110,7 +116,7 @@ impl Serialize for NodeRow {
             services: services.collect(),
             checks: checks.collect(),
         };
-        printed.serialize(to)
+        serialized.serialize(serializer)
     }
 }
 
@@ -144,9 +150,9 @@ mod tests {
 
     #[test]
     fn separates_same_named_nodes_by_peer() {
-        let printed = serde_json::to_value(rows()).unwrap();
+        let serialized = serde_json::to_value(rows()).unwrap();
         let ids = |row: usize, list: &str, id: &str| -> Vec<String> {
-            let rows = printed[row][list].as_array().unwrap();
+            let rows = serialized[row][list].as_array().unwrap();
             rows.iter().map(|row| row[id].as_str().unwrap().to_owned()).collect()
         };
         assert_eq!(
@@ -159,24 +165,24 @@ mod tests {
 
     #[test]
     fn json_matches_golden() {
-        let printed = serde_json::to_value(rows()).unwrap();
+        let serialized = serde_json::to_value(rows()).unwrap();
         let keys = |row: &Value| row.as_object().unwrap().keys().cloned().collect::<Vec<_>>();
         let local = ["ID", "Node", "Address", "TaggedAddresses", "Meta", "Services", "Checks"];
-        assert_eq!(keys(&printed[0]), local);
-        assert_eq!(printed[1]["PeerName"], "east");
-        assert_eq!(printed[0]["Services"][0]["Tags"], json!(["v1"]));
-        assert_eq!(printed[0]["Services"][1]["Tags"], Value::Null);
-        assert_eq!(printed[0]["Checks"][0]["ServiceTags"], Value::Null);
+        assert_eq!(keys(&serialized[0]), local);
+        assert_eq!(serialized[1]["PeerName"], "east");
+        assert_eq!(serialized[0]["Services"][0]["Tags"], json!(["v1"]));
+        assert_eq!(serialized[0]["Services"][1]["Tags"], Value::Null);
+        assert_eq!(serialized[0]["Checks"][0]["ServiceTags"], Value::Null);
     }
 
     #[test]
     fn filter_matches_nested_services_and_checks() {
-        let has = |expression: &str| {
+        let matches = |expression: &str| {
             let filter = Filter::new(expression, NODE_ROW).unwrap();
             let row = serde_json::to_value(&rows()[0]).unwrap();
             filter.matches(&row)
         };
-        assert!(has("v1 in Services.Tags and Checks.CheckID == x"));
-        assert!(!has("Services.ID == c") && !has("PeerName == east"));
+        assert!(matches("v1 in Services.Tags and Checks.CheckID == x"));
+        assert!(!matches("Services.ID == c") && !matches("PeerName == east"));
     }
 }

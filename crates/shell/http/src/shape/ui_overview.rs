@@ -48,31 +48,32 @@ impl CatalogOverview {
         instances: &[CheckServiceNode],
         checks: &[Arc<HealthCheck>],
     ) -> Self {
-        let mut worst_of_node: BTreeMap<&str, CheckStatus> = BTreeMap::new();
+        let mut worst_by_node: BTreeMap<&str, CheckStatus> = BTreeMap::new();
         for check in checks.iter().filter(|check| check.service_id.is_empty()) {
-            let worst = worst_of_node.entry(&check.node).or_insert(CheckStatus::Passing);
+            let worst = worst_by_node.entry(&check.node).or_insert(CheckStatus::Passing);
             *worst = status(&check.status).max(*worst);
         }
         let mut node_count = Count::default();
         for node in nodes {
-            let worst = worst_of_node.get(&*node.node);
+            let worst = worst_by_node.get(&*node.node);
             node_count.add(worst.copied().unwrap_or(CheckStatus::Passing));
         }
-        let of_instance = |instance: &CheckServiceNode| {
-            let own = instance.checks.iter().filter(|check| !check.service_id.is_empty());
-            let worst = own.map(|check| status(&check.status)).max();
+        let instance_status = |instance: &CheckServiceNode| {
+            let service_checks =
+                instance.checks.iter().filter(|check| !check.service_id.is_empty());
+            let worst = service_checks.map(|check| status(&check.status)).max();
             (instance.service.service.clone(), worst.unwrap_or(CheckStatus::Passing))
         };
-        let of_check = |check: &Arc<HealthCheck>| (check.name.clone(), status(&check.status));
+        let check_status = |check: &Arc<HealthCheck>| (check.name.clone(), status(&check.status));
         Self {
             nodes: vec![node_count],
-            services: by_name(instances.iter().map(of_instance)),
-            checks: by_name(checks.iter().map(of_check)),
+            services: count_by_name(instances.iter().map(instance_status)),
+            checks: count_by_name(checks.iter().map(check_status)),
         }
     }
 }
 
-fn by_name(rows: impl Iterator<Item = (Str, CheckStatus)>) -> Vec<Count> {
+fn count_by_name(rows: impl Iterator<Item = (Str, CheckStatus)>) -> Vec<Count> {
     let mut counts: BTreeMap<Str, Count> = BTreeMap::new();
     for (name, status) in rows {
         counts.entry(name).or_default().add(status);

@@ -55,7 +55,7 @@ const fn is_zero(count: &usize) -> bool {
 
 impl ServiceRow {
     /// Returns the name of a local service, or `None` for an imported one.
-    fn own_name(&self) -> Option<ServiceName> {
+    fn local_name(&self) -> Option<ServiceName> {
         self.peer_name.is_empty().then(|| ServiceName {
             name: self.name.clone(),
             namespace: self.namespace.clone(),
@@ -64,7 +64,7 @@ impl ServiceRow {
     }
 
     /// Clears the fields that only appear in the full service list.
-    pub(crate) fn unlisted(self) -> Self {
+    pub(crate) fn without_list_fields(self) -> Self {
         Self { connected_with_proxy: None, connected_with_gateway: None, ..self }
     }
 
@@ -85,7 +85,7 @@ impl ServiceRow {
 /// Counts the services linked to each gateway, and marks services whose gateway is in `rows`.
 pub(crate) fn link_gateways(rows: &mut [ServiceRow], links: &[GatewayService]) {
     let position: BTreeMap<ServiceName, usize> =
-        rows.iter().enumerate().filter_map(|(at, row)| Some((row.own_name()?, at))).collect();
+        rows.iter().enumerate().filter_map(|(at, row)| Some((row.local_name()?, at))).collect();
     for link in links {
         let at = |name: &ServiceName| position.get(name).copied();
         let Some(gateway) = at(&link.gateway).and_then(|at| rows.get_mut(at)) else { continue };
@@ -98,7 +98,7 @@ pub(crate) fn link_gateways(rows: &mut [ServiceRow], links: &[GatewayService]) {
 
 /// Returns rows for the services linked to a gateway, including those without instances. `domains`
 /// are the DNS domains, prefixed with the datacenter.
-pub(crate) fn behind_gateway(
+pub(crate) fn gateway_service_rows(
     instances: &[CheckServiceNode],
     links: &[GatewayService],
     domains: &[String],
@@ -108,7 +108,7 @@ pub(crate) fn behind_gateway(
         instances.iter().filter(|instance| !is_proxy(instance)).cloned().collect();
     let mut rows: BTreeMap<ServiceName, ServiceRow> = summarise(&instances)
         .into_iter()
-        .filter_map(|row| Some((row.own_name()?, row)))
+        .filter_map(|row| Some((row.local_name()?, row)))
         .filter(|(name, _)| links.iter().any(|link| link.service == *name))
         .collect();
     for link in links {
@@ -132,12 +132,12 @@ pub(crate) fn behind_gateway(
             }
         }
     }
-    rows.into_values().map(ServiceRow::unlisted).collect()
+    rows.into_values().map(ServiceRow::without_list_fields).collect()
 }
 
 /// The instances of a service, collected for aggregation.
 #[derive(Default)]
-struct Draft<'i> {
+struct ServiceGroup<'i> {
     instances: Vec<&'i CheckServiceNode>,
     proxies: Vec<&'i CheckServiceNode>,
 }
@@ -145,19 +145,19 @@ struct Draft<'i> {
 /// Aggregates instances into rows, sorted by name, namespace and peer (local first). Includes
 /// services that have only proxies.
 pub(crate) fn summarise(instances: &[CheckServiceNode]) -> Vec<ServiceRow> {
-    let mut drafts: BTreeMap<[&Str; 3], Draft<'_>> = BTreeMap::new();
+    let mut groups: BTreeMap<[&Str; 3], ServiceGroup<'_>> = BTreeMap::new();
     for instance in instances {
         let service = &instance.service;
         let (namespace, peer) = (&service.namespace, &service.peer_name);
-        let draft = drafts.entry([&service.service, namespace, peer]).or_default();
-        draft.instances.push(instance);
+        let group = groups.entry([&service.service, namespace, peer]).or_default();
+        group.instances.push(instance);
         if is_proxy(instance) {
             let destination = &service.proxy.destination_service_name;
-            let draft = drafts.entry([destination, namespace, peer]).or_default();
-            draft.proxies.push(instance);
+            let group = groups.entry([destination, namespace, peer]).or_default();
+            group.proxies.push(instance);
         }
     }
-    drafts.into_iter().map(|(key, draft)| draft.row(key)).collect()
+    groups.into_iter().map(|(key, group)| group.row(key)).collect()
 }
 
 /// Returns `true` if the instance is a sidecar proxy.
@@ -165,20 +165,22 @@ pub(crate) fn is_proxy(instance: &CheckServiceNode) -> bool {
     &*instance.service.kind == "connect-proxy"
 }
 
-impl Draft<'_> {
+impl ServiceGroup<'_> {
     fn row(&self, [name, namespace, peer]: [&Str; 3]) -> ServiceRow {
         let services = || self.instances.iter().map(|instance| &instance.service);
         let last = services().next_back();
         let some_instance = self.instances.last().or_else(|| self.proxies.last());
         let statuses = self.statuses();
-        let count = |wanted| statuses.values().filter(|found| **found == wanted).count();
+        let count = |expected| statuses.values().filter(|actual| **actual == expected).count();
         ServiceRow {
             kind: last.map(|service| service.kind.clone()).unwrap_or_default(),
             name: name.clone(),
-            datacenter: some_instance.map(|one| one.node.datacenter.clone()).unwrap_or_default(),
-            tags: some(services().flat_map(|service| service.tags.iter().cloned())),
-            nodes: some(self.instances.iter().map(|instance| instance.node.node.clone())),
-            external_sources: some(
+            datacenter: some_instance
+                .map(|instance| instance.node.datacenter.clone())
+                .unwrap_or_default(),
+            tags: non_empty_set(services().flat_map(|service| service.tags.iter().cloned())),
+            nodes: non_empty_set(self.instances.iter().map(|instance| instance.node.node.clone())),
+            external_sources: non_empty_set(
                 services().filter_map(|service| service.meta.get("external-source").cloned()),
             ),
             instance_count: self.instances.len(),
@@ -193,7 +195,9 @@ impl Draft<'_> {
             peer_name: peer.clone(),
             connected_with_proxy: Some(!self.proxies.is_empty()),
             connected_with_gateway: Some(false),
-            partition: some_instance.map(|one| one.service.partition.clone()).unwrap_or_default(),
+            partition: some_instance
+                .map(|instance| instance.service.partition.clone())
+                .unwrap_or_default(),
             namespace: namespace.clone(),
         }
     }
@@ -212,11 +216,11 @@ impl Draft<'_> {
 
 /// Parses a check status for UI counts. Unknown statuses, including a peer's `maintenance`, count
 /// as critical.
-pub(crate) fn status(word: &str) -> CheckStatus {
-    CheckStatus::parse_settable(word).unwrap_or(CheckStatus::Critical)
+pub(crate) fn status(text: &str) -> CheckStatus {
+    CheckStatus::parse_settable(text).unwrap_or(CheckStatus::Critical)
 }
 
-fn some(texts: impl Iterator<Item = Str>) -> Option<BTreeSet<Str>> {
+fn non_empty_set(texts: impl Iterator<Item = Str>) -> Option<BTreeSet<Str>> {
     let set: BTreeSet<Str> = texts.filter(|text| !text.is_empty()).collect();
     (!set.is_empty()).then_some(set)
 }
@@ -292,9 +296,10 @@ mod tests {
                 &json!({}),
             )
         };
-        let (one, other) = (proxy("1", "transparent"), proxy("2", "direct"));
-        let is = |instances: &[CheckServiceNode]| summarise(instances)[0].transparent_proxy;
-        assert!(is(std::slice::from_ref(&one)));
-        assert!(!is(&[one, other.clone()]) && !is(&[other]));
+        let (instance, other) = (proxy("1", "transparent"), proxy("2", "direct"));
+        let is_transparent =
+            |instances: &[CheckServiceNode]| summarise(instances)[0].transparent_proxy;
+        assert!(is_transparent(std::slice::from_ref(&instance)));
+        assert!(!is_transparent(&[instance, other.clone()]) && !is_transparent(&[other]));
     }
 }

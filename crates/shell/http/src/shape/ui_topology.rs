@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use model::{
     CheckServiceNode, GatewayService, Str, Tenancy,
     catalog::INGRESS_GATEWAY,
-    intention::{Intention, Service, deciding},
+    intention::{Intention, Service, find_match},
     tenancy::DEFAULT,
 };
 use serde::Serialize;
@@ -48,7 +48,7 @@ struct Decision {
 }
 
 /// Catalog and intention data from which a topology is computed.
-pub(crate) struct World<'w> {
+pub(crate) struct TopologyInputs<'w> {
     /// All instances, local and imported.
     pub(crate) instances: &'w [CheckServiceNode],
     /// All intentions, in precedence order.
@@ -66,46 +66,46 @@ pub(crate) struct World<'w> {
 /// A service: its name, namespace and peer. The peer is `""` for a local service.
 type ServiceKey<'w> = [&'w str; 3];
 
-impl World<'_> {
-    /// Computes the topology of the service `own`, which may be imported.
-    pub(crate) fn around(&self, own: ServiceKey<'_>, protocol: Str) -> ServiceTopology {
+impl TopologyInputs<'_> {
+    /// Computes the topology of the service `target`, which may be imported.
+    pub(crate) fn topology(&self, target: ServiceKey<'_>, protocol: Str) -> ServiceTopology {
         let rows = summarise(self.instances);
-        let (mut above, mut below) = (BTreeSet::new(), BTreeSet::new());
-        for (caller, called) in self.calls().chain(self.calls_from_outside()) {
-            if is_same(caller, own) {
-                above.insert(called);
+        let (mut upstreams, mut downstreams) = (BTreeSet::new(), BTreeSet::new());
+        for (source, destination) in self.proxy_edges().chain(self.ingress_edges()) {
+            if is_same(source, target) {
+                upstreams.insert(destination);
             }
-            if is_same(called, own) {
-                below.insert(caller);
+            if is_same(destination, target) {
+                downstreams.insert(source);
             }
         }
-        let link = |other: ServiceKey<'_>, upward: bool| {
+        let link = |other: ServiceKey<'_>, is_upstream: bool| {
             let service = rows.iter().find(|row| is_same(key(row), other))?;
-            let (caller, called) = if upward { (own, other) } else { (other, own) };
-            let [_, _, peer] = called;
-            let intention = peer.is_empty().then(|| self.decision(caller, called));
-            let service = service.clone().unlisted();
+            let (source, destination) = if is_upstream { (target, other) } else { (other, target) };
+            let [_, _, peer] = destination;
+            let intention = peer.is_empty().then(|| self.decision(source, destination));
+            let service = service.clone().without_list_fields();
             Some(Link { service, source: "proxy-registration", intention })
         };
         ServiceTopology {
             protocol,
             transparent_proxy: rows
                 .iter()
-                .any(|row| is_same(key(row), own) && row.transparent_proxy),
-            upstreams: above.into_iter().filter_map(|other| link(other, true)).collect(),
-            downstreams: below.into_iter().filter_map(|other| link(other, false)).collect(),
+                .any(|row| is_same(key(row), target) && row.transparent_proxy),
+            upstreams: upstreams.into_iter().filter_map(|other| link(other, true)).collect(),
+            downstreams: downstreams.into_iter().filter_map(|other| link(other, false)).collect(),
             filtered_by_acls: false,
         }
     }
 
     /// Returns a (source, destination) pair for each upstream of a local proxy.
-    fn calls(&self) -> impl Iterator<Item = (ServiceKey<'_>, ServiceKey<'_>)> {
+    fn proxy_edges(&self) -> impl Iterator<Item = (ServiceKey<'_>, ServiceKey<'_>)> {
         let is_local_proxy = |instance: &&CheckServiceNode| {
             is_proxy(instance) && instance.service.peer_name.is_empty()
         };
         self.instances.iter().filter(is_local_proxy).flat_map(|instance| {
             let (proxy, namespace) = (&instance.service.proxy, &*instance.service.namespace);
-            let caller = [&*proxy.destination_service_name, namespace, ""];
+            let source = [&*proxy.destination_service_name, namespace, ""];
             proxy
                 .upstreams
                 .iter()
@@ -124,13 +124,13 @@ impl World<'_> {
                         "" => DEFAULT,
                         named => named,
                     };
-                    (caller, [name, namespace, peer])
+                    (source, [name, namespace, peer])
                 })
         })
     }
 
     /// Returns a (gateway, service) pair for each ingress gateway link.
-    fn calls_from_outside(&self) -> impl Iterator<Item = (ServiceKey<'_>, ServiceKey<'_>)> {
+    fn ingress_edges(&self) -> impl Iterator<Item = (ServiceKey<'_>, ServiceKey<'_>)> {
         let is_ingress = |link: &&GatewayService| &*link.gateway_kind == INGRESS_GATEWAY;
         let links = self.gateways.iter().filter(is_ingress);
         links.map(|GatewayService { gateway, service, .. }| {
@@ -145,15 +145,16 @@ impl World<'_> {
             name: name.into(),
             tenancy: Tenancy { partition: self.partition.clone(), namespace: namespace.into() },
         };
-        let deciding = deciding(self.intentions, &service(source), &service(destination));
+        let deciding = find_match(self.intentions, &service(source), &service(destination));
         Decision {
             default_allow: self.default_allows,
-            allowed: deciding.map_or(self.default_allows, |by| by.allows()),
-            has_permissions: deciding.is_some_and(|by| !by.source.permissions.is_empty()),
+            allowed: deciding.map_or(self.default_allows, |intention| intention.allows()),
+            has_permissions: deciding
+                .is_some_and(|intention| !intention.source.permissions.is_empty()),
             external_source: deciding
-                .and_then(|by| by.entry.meta.get("external-source").cloned())
+                .and_then(|intention| intention.entry.meta.get("external-source").cloned())
                 .unwrap_or_default(),
-            has_exact: deciding.is_some_and(|by| by.is_exact()),
+            has_exact: deciding.is_some_and(|intention| intention.is_exact()),
         }
     }
 }
@@ -200,7 +201,7 @@ mod tests {
         .collect()
     }
 
-    fn around(name: &str, peer: &str, intentions: &[Value]) -> Value {
+    fn topology(name: &str, peer: &str, intentions: &[Value]) -> Value {
         let entry = |json: &Value| {
             let mut entry = ConfigEntry::decode(json).unwrap();
             entry.set_tenancy(&Tenancy::default());
@@ -208,7 +209,7 @@ mod tests {
             entry
         };
         let entries: Vec<ConfigEntry> = intentions.iter().map(entry).collect();
-        let world = World {
+        let inputs = TopologyInputs {
             instances: &instances(),
             intentions: &by_precedence(&entries),
             default_allows: true,
@@ -216,33 +217,36 @@ mod tests {
             datacenter: "dc1",
             partition: &"default".into(),
         };
-        serde_json::to_value(world.around([name, "default", peer], "tcp".into())).unwrap()
+        serde_json::to_value(inputs.topology([name, "default", peer], "tcp".into())).unwrap()
     }
 
     #[test]
     fn isolated_service_matches_golden() {
         let expected = json!({"Protocol": "tcp", "TransparentProxy": false, "Upstreams": [],
             "Downstreams": [], "FilteredByACLs": false});
-        assert_eq!(around("alone", "", &[]), expected);
+        assert_eq!(topology("alone", "", &[]), expected);
     }
 
     #[test]
     fn lists_proxy_upstreams_without_intention_for_imports() {
-        let web = around("web", "", &[]);
+        let web = topology("web", "", &[]);
         assert_eq!((&web["TransparentProxy"], &web["Downstreams"]), (&json!(true), &json!([])));
-        let [ours, easts] = web["Upstreams"].as_array().unwrap().as_slice() else {
+        let [local, imported] = web["Upstreams"].as_array().unwrap().as_slice() else {
             panic!("{web}")
         };
-        assert_eq!((&ours["Name"], &ours["Source"]), (&json!("db"), &json!("proxy-registration")));
+        assert_eq!(
+            (&local["Name"], &local["Source"]),
+            (&json!("db"), &json!("proxy-registration"))
+        );
         let decision = json!({"DefaultAllow": true, "Allowed": true, "HasPermissions": false,
             "ExternalSource": "", "HasExact": false});
-        assert_eq!(ours["Intention"], decision);
-        assert_eq!((&easts["PeerName"], easts.get("Intention")), (&json!("east"), None));
+        assert_eq!(local["Intention"], decision);
+        assert_eq!((&imported["PeerName"], imported.get("Intention")), (&json!("east"), None));
     }
 
     #[test]
     fn imported_service_lists_local_downstreams() {
-        let db = around("db", "EAST", &[]);
+        let db = topology("db", "EAST", &[]);
         assert_eq!(db["Downstreams"][0]["Name"], "web");
         assert_eq!(db["Downstreams"][0].get("Intention"), None);
     }
@@ -256,7 +260,7 @@ mod tests {
                 "Sources": [{"Name": "web", "Peer": "east", "Action": "allow"},
                     {"Name": "web", "Action": "deny"}]},
         ]);
-        let db = around("db", "", intentions.as_array().unwrap());
+        let db = topology("db", "", intentions.as_array().unwrap());
         let decision = json!({"DefaultAllow": true, "Allowed": false, "HasPermissions": false,
             "ExternalSource": "nomad", "HasExact": true});
         assert_eq!(db["Downstreams"][0]["Intention"], decision);
@@ -279,7 +283,7 @@ mod tests {
         .iter()
         .map(instance)
         .collect();
-        let world = World {
+        let inputs = TopologyInputs {
             instances: &instances,
             intentions: &[],
             default_allows: true,
@@ -287,17 +291,17 @@ mod tests {
             datacenter: "dc1",
             partition: &"default".into(),
         };
-        let around = |namespace| {
-            serde_json::to_value(world.around(["web", namespace, ""], "tcp".into())).unwrap()
+        let topology = |namespace| {
+            serde_json::to_value(inputs.topology(["web", namespace, ""], "tcp".into())).unwrap()
         };
-        let blue = around("blue");
-        let found: Vec<Option<&str>> = blue["Upstreams"]
+        let blue = topology("blue");
+        let namespaces: Vec<Option<&str>> = blue["Upstreams"]
             .as_array()
             .unwrap()
             .iter()
             .map(|link| link.get("Namespace").and_then(Value::as_str))
             .collect();
-        assert_eq!(found, [Some("blue"), None]);
-        assert_eq!(around("default")["Upstreams"], json!([]));
+        assert_eq!(namespaces, [Some("blue"), None]);
+        assert_eq!(topology("default")["Upstreams"], json!([]));
     }
 }

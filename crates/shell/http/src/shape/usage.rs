@@ -40,7 +40,7 @@ impl Usage {
         instances: &[CheckServiceNode],
         meta: &Meta,
     ) -> Self {
-        let counts = Counts::of(nodes, instances);
+        let counts = Counts::new(nodes, instances);
         let mut meta = QueryMeta::from(meta);
         meta.is_cut = false;
         Self { usage: BTreeMap::from([(datacenter.clone(), counts)]), meta }
@@ -48,13 +48,14 @@ impl Usage {
 }
 
 impl Counts {
-    fn of(nodes: usize, instances: &[CheckServiceNode]) -> Self {
+    fn new(nodes: usize, instances: &[CheckServiceNode]) -> Self {
         let services = instances.iter().map(|instance| &instance.service);
         let count_kind =
             |kind: &str| services.clone().filter(|service| &*service.kind == kind).count();
-        let mut of_mesh: BTreeMap<&'static str, usize> =
+        let mut mesh_counts: BTreeMap<&'static str, usize> =
             KINDS.into_iter().map(|kind| (kind, count_kind(kind))).collect();
-        of_mesh.insert(NATIVE, services.clone().filter(|service| service.connect.native).count());
+        mesh_counts
+            .insert(NATIVE, services.clone().filter(|service| service.connect.native).count());
         let is_billable =
             |kind: &str, name: &str| kind.is_empty() && name != model::catalog::CONSUL;
         let billable =
@@ -64,7 +65,7 @@ impl Counts {
         Self {
             services: names.len(),
             service_instances: instances.len(),
-            connect_service_instances: of_mesh,
+            connect_service_instances: mesh_counts,
             billable_service_instances: billable,
             nodes,
         }

@@ -14,7 +14,7 @@ use std::{
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// Length of a frame header, in bytes (RFC 9113, 4.1).
-const HEAD: usize = 9;
+const HEADER_LEN: usize = 9;
 /// Frame type and payload length of `RST_STREAM`.
 const RST_STREAM: (u8, usize) = (3, 4);
 /// HTTP/2 error codes (RFC 9113, 7).
@@ -23,73 +23,73 @@ const HTTP_1_1_REQUIRED: u8 = 0xd;
 
 /// HTTP/2 connection adapter that rewrites outgoing resets. Reads pass through unchanged.
 #[derive(Debug)]
-pub(crate) struct Resets<S> {
+pub(crate) struct ResetRewriter<S> {
     stream: S,
-    written: Place,
+    cursor: FrameCursor,
 }
 
 /// Position in the outgoing frame stream.
 #[derive(Clone, Copy, Debug, Default)]
-struct Place {
-    head: [u8; HEAD],
+struct FrameCursor {
+    header: [u8; HEADER_LEN],
     /// Offset within the current frame, including its header, in bytes.
-    passed: usize,
+    offset: usize,
     /// `true` if all payload bytes so far were zero.
-    is_small: bool,
+    leading_zeros: bool,
 }
 
-impl<S> Resets<S> {
+impl<S> ResetRewriter<S> {
     /// Wraps a stream that has not been written to yet.
     pub(crate) fn new(stream: S) -> Self {
-        Self { stream, written: Place::default() }
+        Self { stream, cursor: FrameCursor::default() }
     }
 }
 
-impl Place {
+impl FrameCursor {
     /// Returns the payload length of the current frame.
-    fn length(&self) -> usize {
-        let [high, middle, low, ..] = self.head;
+    fn payload_len(&self) -> usize {
+        let [high, middle, low, ..] = self.header;
         usize::from(high) << 16 | usize::from(middle) << 8 | usize::from(low)
     }
 
     fn is_in_reset(&self) -> bool {
-        self.passed >= HEAD && (self.head[3], self.length()) == RST_STREAM
+        self.offset >= HEADER_LEN && (self.header[3], self.payload_len()) == RST_STREAM
     }
 
     /// Advances over `bytes`, stopping before the last byte of a `PROTOCOL_ERROR` code. Returns the
     /// number of bytes consumed.
-    fn pass(&mut self, bytes: &[u8]) -> usize {
-        let mut done = 0;
-        while let Some(&byte) = bytes.get(done) {
-            let is_last = self.passed == HEAD + RST_STREAM.1 - 1;
-            if self.is_in_reset() && is_last && self.is_small && byte == PROTOCOL_ERROR {
+    fn advance(&mut self, bytes: &[u8]) -> usize {
+        let mut consumed = 0;
+        while let Some(&byte) = bytes.get(consumed) {
+            let is_last = self.offset == HEADER_LEN + RST_STREAM.1 - 1;
+            if self.is_in_reset() && is_last && self.leading_zeros && byte == PROTOCOL_ERROR {
                 break;
             }
-            done += self.step(byte, bytes.len() - done);
+            consumed += self.step(byte, bytes.len() - consumed);
         }
-        done
+        consumed
     }
 
-    /// Advances by one byte, or by up to `most` payload bytes of a frame other than `RST_STREAM`.
-    fn step(&mut self, byte: u8, most: usize) -> usize {
+    /// Advances by one byte, or by up to `limit` payload bytes of a frame other than `RST_STREAM`.
+    fn step(&mut self, byte: u8, limit: usize) -> usize {
         let mut step = 1;
-        if let Some(place) = self.head.get_mut(self.passed) {
-            *place = byte;
-            self.is_small = true;
+        if let Some(slot) = self.header.get_mut(self.offset) {
+            *slot = byte;
+            self.leading_zeros = true;
         } else if self.is_in_reset() {
-            self.is_small &= byte == 0;
+            self.leading_zeros &= byte == 0;
         } else {
-            step = most.min(HEAD + self.length() - self.passed);
+            step = limit.min(HEADER_LEN + self.payload_len() - self.offset);
         }
-        self.passed += step;
-        if self.passed >= HEAD && self.passed == HEAD + self.length() {
-            self.passed = 0;
+        self.offset += step;
+        if self.offset >= HEADER_LEN && self.offset == HEADER_LEN + self.payload_len() {
+            self.offset = 0;
         }
         step
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Resets<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for ResetRewriter<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -99,20 +99,20 @@ impl<S: AsyncRead + Unpin> AsyncRead for Resets<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Resets<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for ResetRewriter<S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<Result<usize>> {
         let this = &mut *self;
-        let unchanged = this.written.clone().pass(bytes);
+        let unchanged = this.cursor.clone().advance(bytes);
         let out = match bytes {
             [PROTOCOL_ERROR, ..] if unchanged == 0 => &[HTTP_1_1_REQUIRED],
             _ => &bytes[..unchanged],
         };
         let written = std::task::ready!(Pin::new(&mut this.stream).poll_write(cx, out))?;
-        this.written.pass(&out[..written]);
+        this.cursor.advance(&out[..written]);
         Poll::Ready(Ok(written))
     }
 
@@ -138,7 +138,7 @@ mod tests {
         \0\0\x04\x03\0\0\0\0\x03\0\0\0\x01\
         \0\0\x04\x03\0\0\0\0\x05\0\x01\0\x01\
         \0\0\x04\x03\0\0\0\0\x07\0\0\0\x01\0\0\0\x04\x01\0\0\0\0";
-    const READ: &[u8] = b"\0\0\0\x04\0\0\0\0\0\
+    const EXPECTED: &[u8] = b"\0\0\0\x04\0\0\0\0\0\
         \0\0\x0d\0\x01\0\0\0\x01\0\0\x04\x03\0\0\0\0\x01\0\0\0\x01\
         \0\0\x04\x03\0\0\0\0\x03\0\0\0\x0d\
         \0\0\x04\x03\0\0\0\0\x05\0\x01\0\x01\
@@ -146,12 +146,12 @@ mod tests {
 
     #[tokio::test]
     async fn rewrites_only_protocol_errors_for_any_write_size() {
-        for piece in 1..=SENT.len() {
-            let mut resets = Resets::new(Vec::new());
-            for bytes in SENT.chunks(piece) {
-                resets.write_all(bytes).await.unwrap();
+        for chunk_size in 1..=SENT.len() {
+            let mut rewriter = ResetRewriter::new(Vec::new());
+            for bytes in SENT.chunks(chunk_size) {
+                rewriter.write_all(bytes).await.unwrap();
             }
-            assert_eq!(resets.stream, READ, "{piece} bytes at a time");
+            assert_eq!(rewriter.stream, EXPECTED, "{chunk_size} bytes at a time");
         }
     }
 }

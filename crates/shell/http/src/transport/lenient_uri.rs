@@ -21,86 +21,93 @@ use tokio::{
     time::{Sleep, sleep},
 };
 
-use self::scanner::Heads;
+use self::scanner::RequestScanner;
 
 /// HTTP/1 connection adapter that percent-encodes request targets on read. Copies only if there is
 /// something to escape.
 #[derive(Debug)]
-pub(crate) struct Targets<S> {
+pub(crate) struct LenientUriStream<S> {
     stream: S,
-    heads: Heads,
+    scanner: RequestScanner,
     /// Escaped bytes that did not fit in the caller's buffer.
-    left: Bytes,
+    pending: Bytes,
     /// Timeout for reading a request head, and for the first request to start. Idle time between
     /// requests is unlimited.
-    patience: Duration,
+    head_timeout: Duration,
     /// Deadline of the current request head; `None` otherwise.
     deadline: Option<Pin<Box<Sleep>>>,
 }
 
-impl<S> Targets<S> {
+impl<S> LenientUriStream<S> {
     /// Wraps a stream that has not been read from yet. Reads fail with `TimedOut` if a request head
-    /// takes longer than `patience`. Must be called within a tokio runtime.
-    pub(crate) fn within(patience: Duration, stream: S) -> Self {
-        let deadline = Some(Box::pin(sleep(patience)));
-        Self { stream, heads: Heads::default(), left: Bytes::new(), patience, deadline }
+    /// takes longer than `head_timeout`. Must be called within a tokio runtime.
+    pub(crate) fn new(head_timeout: Duration, stream: S) -> Self {
+        let deadline = Some(Box::pin(sleep(head_timeout)));
+        Self {
+            stream,
+            scanner: RequestScanner::default(),
+            pending: Bytes::new(),
+            head_timeout,
+            deadline,
+        }
     }
 
     /// Returns `Pending`, or a `TimedOut` error once the deadline has passed.
-    fn wait(&mut self, cx: &mut Context<'_>) -> Poll<Result<()>> {
+    fn poll_deadline(&mut self, cx: &mut Context<'_>) -> Poll<Result<()>> {
         let Some(deadline) = &mut self.deadline else { return Poll::Pending };
-        let late = || Err(Error::new(ErrorKind::TimedOut, "timed out reading the request head"));
-        deadline.as_mut().poll(cx).map(|()| late())
+        let timed_out =
+            || Err(Error::new(ErrorKind::TimedOut, "timed out reading the request head"));
+        deadline.as_mut().poll(cx).map(|()| timed_out())
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Targets<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for LenientUriStream<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<Result<()>> {
         let this = &mut *self;
-        if this.left.is_empty() {
+        if this.pending.is_empty() {
             let before = buffer.filled().len();
             match Pin::new(&mut this.stream).poll_read(cx, buffer) {
                 Poll::Ready(read) => read?,
-                Poll::Pending => return this.wait(cx),
+                Poll::Pending => return this.poll_deadline(cx),
             }
             let read = buffer.filled().get(before..).unwrap_or_default();
-            let special = this.heads.follow(read);
-            if !this.heads.is_within_head() {
+            let escape_offsets = this.scanner.scan(read);
+            if !this.scanner.is_within_head() {
                 this.deadline = None;
             } else if this.deadline.is_none() {
-                this.deadline = Some(Box::pin(sleep(this.patience)));
+                this.deadline = Some(Box::pin(sleep(this.head_timeout)));
             }
-            if special.is_empty() {
+            if escape_offsets.is_empty() {
                 return Poll::Ready(Ok(()));
             }
-            this.left = escaped(read, &special).into();
+            this.pending = escaped(read, &escape_offsets).into();
             buffer.set_filled(before);
         }
-        let length = this.left.len().min(buffer.remaining());
-        buffer.put_slice(&this.left[..length]);
-        this.left.advance(length);
+        let length = this.pending.len().min(buffer.remaining());
+        buffer.put_slice(&this.pending[..length]);
+        this.pending.advance(length);
         Poll::Ready(Ok(()))
     }
 }
 
 /// Percent-encodes the bytes at the given ascending offsets.
-fn escaped(bytes: &[u8], places: &[usize]) -> Vec<u8> {
-    let mut escaped = Vec::with_capacity(bytes.len() + 2 * places.len());
+fn escaped(bytes: &[u8], offsets: &[usize]) -> Vec<u8> {
+    let mut escaped = Vec::with_capacity(bytes.len() + 2 * offsets.len());
     let mut done = 0;
-    for &place in places {
-        escaped.extend_from_slice(&bytes[done..place]);
-        escaped.extend_from_slice(percent_encode_byte(bytes[place]).as_bytes());
-        done = place + 1;
+    for &offset in offsets {
+        escaped.extend_from_slice(&bytes[done..offset]);
+        escaped.extend_from_slice(percent_encode_byte(bytes[offset]).as_bytes());
+        done = offset + 1;
     }
     escaped.extend_from_slice(&bytes[done..]);
     escaped
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Targets<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for LenientUriStream<S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -137,24 +144,25 @@ mod tests {
 
     use super::*;
 
-    const PATIENCE: Duration = Duration::from_secs(120);
+    const HEAD_TIMEOUT: Duration = Duration::from_secs(120);
 
     #[tokio::test(start_paused = true)]
     async fn times_out_except_between_requests() {
-        let (mut client, ours) = tokio::io::duplex(4096);
-        let mut targets = Targets::within(PATIENCE, ours);
+        let (mut client, server) = tokio::io::duplex(4096);
+        let mut adapter = LenientUriStream::new(HEAD_TIMEOUT, server);
         let mut buffer = [0; 4096];
         client.write_all(b"GET /v1/kv/a HTTP/1.1\r\nHost: x\r\n\r\n").await.unwrap();
-        assert_ne!(targets.read(&mut buffer).await.unwrap(), 0);
-        let silence = tokio::time::timeout(30 * PATIENCE, targets.read(&mut buffer)).await;
-        assert!(silence.is_err(), "{silence:?}");
+        assert_ne!(adapter.read(&mut buffer).await.unwrap(), 0);
+        let idle_read = tokio::time::timeout(30 * HEAD_TIMEOUT, adapter.read(&mut buffer)).await;
+        assert!(idle_read.is_err(), "{idle_read:?}");
         client.write_all(b"GET /v1/kv/b HTTP").await.unwrap();
-        assert_ne!(targets.read(&mut buffer).await.unwrap(), 0);
-        let late = targets.read(&mut buffer).await.unwrap_err();
-        assert_eq!(late.kind(), ErrorKind::TimedOut);
-        let (_client, ours) = tokio::io::duplex(64);
-        let late = Targets::within(PATIENCE, ours).read(&mut buffer).await.unwrap_err();
-        assert_eq!(late.kind(), ErrorKind::TimedOut, "client never sent a request");
+        assert_ne!(adapter.read(&mut buffer).await.unwrap(), 0);
+        let timed_out = adapter.read(&mut buffer).await.unwrap_err();
+        assert_eq!(timed_out.kind(), ErrorKind::TimedOut);
+        let (_client, server) = tokio::io::duplex(64);
+        let timed_out =
+            LenientUriStream::new(HEAD_TIMEOUT, server).read(&mut buffer).await.unwrap_err();
+        assert_eq!(timed_out.kind(), ErrorKind::TimedOut, "client never sent a request");
     }
 
     /// Two requests whose bodies look like request heads, followed by a third request.
@@ -164,28 +172,28 @@ mod tests {
         PUT /gr\xc3\xbcn#1 HTTP/1.1\r\ntransfer-encoding: chunked\r\n\r\n\
         8;x=\"y\"\r\nGET /<> \r\n2\r\n<>\r\n0\r\nX: <\r\n\r\n\
         GET /v1/agent/services?filter=Service==\"web\" HTTP/1.1\r\nHost: x\r\n\r\n";
-    const READ: &[u8] =
+    const EXPECTED: &[u8] =
         b"PUT /v1/kv/a%3Cb%3E?c=%22d%22 HTTP/1.1\r\nHost: \"x\"\r\nContent-Length: 17\r\n\r\n\
         GET /<\">\r\n\r\nGET <\
         PUT /gr%C3%BCn%231 HTTP/1.1\r\ntransfer-encoding: chunked\r\n\r\n\
         8;x=\"y\"\r\nGET /<> \r\n2\r\n<>\r\n0\r\nX: <\r\n\r\n\
         GET /v1/agent/services?filter=Service==%22web%22 HTTP/1.1\r\nHost: x\r\n\r\n";
 
-    /// Reads `SENT`, split at the offsets `ends`, through the adapter with a buffer of `room`
+    /// Reads `SENT`, split at the offsets `ends`, through the adapter with a buffer of `buffer_size`
     /// bytes.
-    fn read(ends: &[usize], room: usize) -> Vec<u8> {
+    fn read(ends: &[usize], buffer_size: usize) -> Vec<u8> {
         let mut stream: Box<dyn AsyncRead + Unpin> = Box::new(tokio::io::empty());
         let mut begin = 0;
         for &end in ends.iter().chain([&SENT.len()]) {
             stream = Box::new(stream.chain(&SENT[begin..end]));
             begin = end;
         }
-        let (mut all, mut piece) = (Vec::new(), vec![0; room]);
+        let (mut all, mut chunk) = (Vec::new(), vec![0; buffer_size]);
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
         runtime.block_on(async {
-            let mut targets = Targets::within(PATIENCE, stream);
-            while let length @ 1.. = targets.read(&mut piece).await.unwrap() {
-                all.extend_from_slice(&piece[..length]);
+            let mut adapter = LenientUriStream::new(HEAD_TIMEOUT, stream);
+            while let length @ 1.. = adapter.read(&mut chunk).await.unwrap() {
+                all.extend_from_slice(&chunk[..length]);
             }
         });
         all
@@ -193,25 +201,25 @@ mod tests {
 
     #[test]
     fn escapes_only_request_targets() {
-        let (read, wanted) = (read(&[], 4096), String::from_utf8_lossy(READ));
-        assert_eq!(String::from_utf8_lossy(&read), wanted);
+        let (read, expected) = (read(&[], 4096), String::from_utf8_lossy(EXPECTED));
+        assert_eq!(String::from_utf8_lossy(&read), expected);
     }
 
     proptest! {
         #[test]
         fn output_is_independent_of_chunking(
             mut ends in proptest::collection::vec(0..SENT.len(), 0..12),
-            room in 1..64_usize,
+            buffer_size in 1..64_usize,
         ) {
             ends.sort_unstable();
-            prop_assert!(read(&ends, room) == READ, "{:?} {}", ends, room);
+            prop_assert!(read(&ends, buffer_size) == EXPECTED, "{:?} {}", ends, buffer_size);
         }
 
         #[test]
         fn arbitrary_input_does_not_panic(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
-            let mut heads = Heads::default();
-            let places = heads.follow(&bytes);
-            prop_assert!(escaped(&bytes, &places).len() == bytes.len() + 2 * places.len());
+            let mut scanner = RequestScanner::default();
+            let offsets = scanner.scan(&bytes);
+            prop_assert!(escaped(&bytes, &offsets).len() == bytes.len() + 2 * offsets.len());
         }
     }
 }

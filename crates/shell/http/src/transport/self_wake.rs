@@ -19,19 +19,19 @@ use futures_util::task::AtomicWaker;
 /// Maximum number of consecutive polls before yielding to other tasks.
 const MAX_POLLS: usize = 4;
 
-/// Bit of [`Wakes::state`]: the future is being polled.
+/// Bit of [`SelfWakeTracker::state`]: the future is being polled.
 const POLLING: u8 = 1;
-/// Bit of [`Wakes::state`]: the future was woken since that poll began.
+/// Bit of [`SelfWakeTracker::state`]: the future was woken since that poll began.
 const WOKEN: u8 = 2;
 
 /// Waker that records wakeups during a poll and forwards all others to the task.
 #[derive(Default)]
-struct Wakes {
+struct SelfWakeTracker {
     state: AtomicU8,
     task: AtomicWaker,
 }
 
-impl Wake for Wakes {
+impl Wake for SelfWakeTracker {
     fn wake(self: Arc<Self>) {
         self.wake_by_ref();
     }
@@ -44,15 +44,17 @@ impl Wake for Wakes {
 }
 
 /// Awaits `future`, re-polling it without going through the scheduler if it is woken during a poll.
-pub(crate) fn repolled<F: Future>(mut future: Pin<&mut F>) -> impl Future<Output = F::Output> {
-    let wakes = Arc::<Wakes>::default();
-    let waker = Waker::from(wakes.clone());
+pub(crate) fn repoll_on_self_wake<F: Future>(
+    mut future: Pin<&mut F>,
+) -> impl Future<Output = F::Output> {
+    let tracker = Arc::<SelfWakeTracker>::default();
+    let waker = Waker::from(tracker.clone());
     poll_fn(move |task| {
-        wakes.task.register(task.waker());
+        tracker.task.register(task.waker());
         for _ in 0..MAX_POLLS {
-            wakes.state.swap(POLLING, SeqCst);
+            tracker.state.swap(POLLING, SeqCst);
             let polled = future.as_mut().poll(&mut Context::from_waker(&waker));
-            if wakes.state.swap(0, SeqCst) & WOKEN == 0 || polled.is_ready() {
+            if tracker.state.swap(0, SeqCst) & WOKEN == 0 || polled.is_ready() {
                 return polled;
             }
         }
@@ -71,23 +73,23 @@ mod tests {
 
     /// Waker that counts its wakeups.
     #[derive(Default)]
-    struct Task(AtomicU8);
+    struct CountingWaker(AtomicU8);
 
-    impl Wake for Task {
+    impl Wake for CountingWaker {
         fn wake(self: Arc<Self>) {
             self.0.fetch_add(1, SeqCst);
         }
     }
 
-    fn poll<F: Future>(task: &Arc<Task>, future: Pin<&mut F>) -> (Poll<F::Output>, u8) {
+    fn poll<F: Future>(task: &Arc<CountingWaker>, future: Pin<&mut F>) -> (Poll<F::Output>, u8) {
         let polled = future.poll(&mut Context::from_waker(&task.clone().into()));
         (polled, task.0.load(SeqCst))
     }
 
-    fn waking_itself(mut times: usize) -> impl Future<Output = ()> {
+    fn self_waking(mut times: usize) -> impl Future<Output = ()> {
         poll_fn(move |cx| {
-            let Some(fewer) = times.checked_sub(1) else { return Poll::Ready(()) };
-            times = fewer;
+            let Some(remaining) = times.checked_sub(1) else { return Poll::Ready(()) };
+            times = remaining;
             cx.waker().wake_by_ref();
             Poll::Pending
         })
@@ -95,23 +97,23 @@ mod tests {
 
     #[test]
     fn self_wake_repolls_without_waking_task() {
-        let future = pin!(waking_itself(MAX_POLLS - 1));
-        assert_eq!(poll(&Arc::default(), pin!(repolled(future))), (Poll::Ready(()), 0));
+        let future = pin!(self_waking(MAX_POLLS - 1));
+        assert_eq!(poll(&Arc::default(), pin!(repoll_on_self_wake(future))), (Poll::Ready(()), 0));
     }
 
     #[test]
     fn yields_and_reschedules_after_max_polls() {
-        let future = pin!(waking_itself(usize::MAX));
-        assert_eq!(poll(&Arc::default(), pin!(repolled(future))), (Poll::Pending, 1));
+        let future = pin!(self_waking(usize::MAX));
+        assert_eq!(poll(&Arc::default(), pin!(repoll_on_self_wake(future))), (Poll::Pending, 1));
     }
 
     #[test]
     fn wake_between_polls_reaches_task() {
-        let (task, (give, given)) = (Arc::default(), oneshot::channel());
-        let given = pin!(given);
-        let mut future = pin!(repolled(given));
+        let (task, (sender, receiver)) = (Arc::default(), oneshot::channel());
+        let receiver = pin!(receiver);
+        let mut future = pin!(repoll_on_self_wake(receiver));
         assert_eq!(poll(&task, future.as_mut()), (Poll::Pending, 0));
-        give.send(7).unwrap();
+        sender.send(7).unwrap();
         assert_eq!(poll(&task, future), (Poll::Ready(Ok(7)), 1));
     }
 }

@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use agent::{Agent, Listener, Prefaced, Seat};
+use agent::{Agent, ConnectionPermit, Listener, PrefaceTimeout};
 use futures_util::{FutureExt, future::Either};
 use http::{
     Request, Response, Version,
@@ -37,37 +37,40 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     HttpApi, ReplyBody,
     dispatch::audit::ClientAddress,
-    error::Failure,
+    error::HttpError,
     response::reply::Reply,
-    transport::{h2_reset::Resets, lenient_uri::Targets, overload, self_wake::repolled},
+    transport::{
+        h2_reset::ResetRewriter, lenient_uri::LenientUriStream, overload,
+        self_wake::repoll_on_self_wake,
+    },
 };
 
 /// Maximum total size of a request's headers, in bytes. A filter expression alone can be 64 KiB.
-const MAX_HEADERS: usize = 128 * 1024;
+const MAX_HEADER_BYTES: usize = 128 * 1024;
 /// Maximum number of request headers (hyper's default is 100). hyper initializes a 32-byte slot per
 /// header for every request. That allocation must stay below the 8 KiB of a connection buffer, or
 /// the allocator reuses it as the next connection's buffer and each blocking query holds 16 kB of
 /// needlessly resident memory.
 const MAX_HEADER_COUNT: usize = 200;
 /// Timeout for the first request to start, and for reading each request head.
-const HEADER_PATIENCE: Duration = Duration::from_secs(120);
+const HEADER_TIMEOUT: Duration = Duration::from_secs(120);
 /// Timeout for the HTTP/2 preface after the TLS handshake.
-const PREFACE_PATIENCE: Duration = Duration::from_secs(10);
+const PREFACE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Interval between HTTP/2 keepalive pings.
-const KEEPALIVE: Duration = Duration::from_secs(30);
-const KEEPALIVE_ANSWER: Duration = Duration::from_secs(20);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(30);
+const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Maximum number of concurrent streams per HTTP/2 connection.
 const MAX_STREAMS: u32 = 250;
 /// Grace period for in-flight requests at shutdown.
-const DRAIN: Duration = Duration::from_secs(5);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// Backoff after a failed accept, e.g. when out of file descriptors.
-const PAUSE: Duration = Duration::from_millis(50);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 /// Timeout for delivering the 429 response to a client over its limit.
-const REFUSAL_PATIENCE: Duration = Duration::from_secs(1);
+const REJECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum number of bytes drained from a rejected client.
-const REFUSAL_BYTES: u64 = 64 * 1024;
+const MAX_REJECT_DRAIN_BYTES: u64 = 64 * 1024;
 
-const TOO_MANY: &[u8] = b"HTTP/1.1 429 Too Many Requests\r\n\
+const TOO_MANY_CONNECTIONS: &[u8] = b"HTTP/1.1 429 Too Many Requests\r\n\
     Content-Type: text/plain; charset=utf-8\r\nContent-Length: 57\r\nConnection: close\r\n\r\n\
     too many open connections from this address: close some.\n";
 
@@ -78,32 +81,32 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Stream for S {}
 /// Serves the HTTP API on `listener` until the agent stops, then gives in-flight requests five
 /// seconds to finish.
 pub async fn serve(listener: Listener, agent: Agent) {
-    serve_by(listener, agent, Transport::Clear).await;
+    accept_loop(listener, agent, Transport::Plaintext).await;
 }
 
 /// Like [`serve`], but over TLS as configured by `tls.https`.
 pub async fn serve_tls(listener: Listener, agent: Agent) {
-    serve_by(listener, agent, Transport::Tls).await;
+    accept_loop(listener, agent, Transport::Tls).await;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Transport {
-    Clear,
+    Plaintext,
     Tls,
 }
 
-async fn serve_by(listener: Listener, agent: Agent, transport: Transport) {
+async fn accept_loop(listener: Listener, agent: Agent, transport: Transport) {
     let shutdown = agent.stopping().clone();
     let api = match transport {
-        Transport::Clear => HttpApi::new(agent.clone()),
+        Transport::Plaintext => HttpApi::new(agent.clone()),
         Transport::Tls => HttpApi::over_tls(agent.clone()),
     };
     let mut tasks = JoinSet::new();
     loop {
         tokio::select! {
             () = shutdown.cancelled() => break,
-            Some(ended) = tasks.join_next() => {
-                if let Err(error) = ended {
+            Some(result) = tasks.join_next() => {
+                if let Err(error) = result {
                     tracing::error!(%error, "HTTP connection task failed");
                 }
             }
@@ -111,44 +114,48 @@ async fn serve_by(listener: Listener, agent: Agent, transport: Transport) {
                 Ok(Accepted::Connection(stream, client)) if transport == Transport::Tls => {
                     let (agent, api, shutdown) = (agent.clone(), api.clone(), shutdown.clone());
                     tasks.spawn(async move {
-                        secured(stream, &client, agent, api, shutdown).await;
+                        serve_tls_connection(stream, &client, agent, api, shutdown).await;
                         drop(client);
                     });
                 }
                 Ok(Accepted::Connection(stream, client)) => {
                     let (api, shutdown) = (api.clone(), shutdown.clone());
                     tasks.spawn(async move {
-                        over_http1(stream, &client, api, shutdown, Requests::Many).await;
+                        serve_http1(stream, &client, api, shutdown, Requests::Many).await;
                         drop(client);
                     });
                 }
                 // Sending a 429 would need a TLS handshake, the cost that the limit is meant to
                 // avoid, so just close the connection.
-                Ok(Accepted::TooMany(..)) if transport == Transport::Tls => {}
-                Ok(Accepted::TooMany(stream, client)) => {
+                Ok(Accepted::OverLimit(..)) if transport == Transport::Tls => {}
+                Ok(Accepted::OverLimit(stream, client)) => {
                     let (api, shutdown) = (api.clone(), shutdown.clone());
                     tasks.spawn(async move {
-                        let has_seat = client.seat.is_some();
-                        if has_seat && overload::is_command(&stream).await {
+                        let has_permit = client.permit.is_some();
+                        if has_permit && overload::is_local_cli(&stream).await {
                             let stream = Box::new(stream);
-                            over_http1(stream, &client, api, shutdown, Requests::One).await;
+                            serve_http1(stream, &client, api, shutdown, Requests::One).await;
                         } else {
-                            refuse(stream, has_seat).await;
+                            reject(stream, has_permit).await;
                         }
                         drop(client);
                     });
                 }
                 Err(error) => {
                     tracing::warn!(%error, "failed to accept HTTP connection");
-                    tokio::time::sleep(PAUSE).await;
+                    tokio::time::sleep(ACCEPT_BACKOFF).await;
                 }
             },
         }
     }
     drop(listener);
-    let drained = tokio::time::timeout(DRAIN, async { while tasks.join_next().await.is_some() {} });
+    let drained =
+        tokio::time::timeout(DRAIN_TIMEOUT, async { while tasks.join_next().await.is_some() {} });
     if drained.await.is_err() {
-        tracing::warn!(open = tasks.len(), "aborting HTTP connections still open after the drain timeout");
+        tracing::warn!(
+            open = tasks.len(),
+            "aborting HTTP connections still open after the drain timeout"
+        );
         tasks.shutdown().await;
     }
 }
@@ -156,14 +163,14 @@ async fn serve_by(listener: Listener, agent: Agent, transport: Transport) {
 /// The remote end of a connection.
 struct Client {
     /// Counts against the per-address limit until the connection ends. `None` on Unix sockets.
-    seat: Option<Seat>,
+    permit: Option<ConnectionPermit>,
     address: Option<SocketAddr>,
 }
 
 enum Accepted {
     Connection(Box<dyn Stream>, Client),
     /// A connection over the limit, holding a reserved permit if one was available.
-    TooMany(TcpStream, Client),
+    OverLimit(TcpStream, Client),
 }
 
 /// Accepts the next connection. Unix socket clients have no address and are not limited.
@@ -171,41 +178,42 @@ async fn accept(listener: &Listener, agent: &Agent) -> io::Result<Accepted> {
     let (stream, address) = match listener {
         Listener::Tcp(listener) => listener.accept().await?,
         Listener::Unix(listener) => {
-            let client = Client { seat: None, address: None };
+            let client = Client { permit: None, address: None };
             return Ok(Accepted::Connection(Box::new(listener.accept().await?.0), client));
         }
     };
     // Fails if the client has already disconnected, which the connection task will detect.
     let _ = stream.set_nodelay(true);
-    let client = |seat| Client { seat, address: Some(address) };
+    let client = |permit| Client { permit, address: Some(address) };
     let (address, connections) = (address.ip(), agent.connections());
     let limit = agent.config().limits.http_max_conns_per_client;
-    if let Some(seat) = connections.take(address, limit) {
-        return Ok(Accepted::Connection(Box::new(stream), client(Some(seat))));
+    if let Some(permit) = connections.try_acquire(address, limit) {
+        return Ok(Accepted::Connection(Box::new(stream), client(Some(permit))));
     }
     overload::report(connections, address, limit);
-    let kept = connections.take(address, limit.saturating_add(overload::KEPT));
-    Ok(Accepted::TooMany(stream, client(kept)))
+    let reserved =
+        connections.try_acquire(address, limit.saturating_add(overload::RESERVED_CONNECTIONS));
+    Ok(Accepted::OverLimit(stream, client(reserved)))
 }
 
 /// Performs the TLS handshake and serves the negotiated protocol.
-async fn secured(
+async fn serve_tls_connection(
     stream: Box<dyn Stream>,
     client: &Client,
     agent: Agent,
     api: HttpApi,
     shutdown: CancellationToken,
 ) {
-    let secured = tokio::select! {
-        secured = Box::pin(agent.secure(stream)) => secured,
+    let handshake = tokio::select! {
+        handshake = Box::pin(agent.accept_tls(stream)) => handshake,
         () = shutdown.cancelled() => return,
     };
-    match secured {
-        Ok(secured) if secured.is_http2 => {
-            Box::pin(over_http2(secured.stream, client, api, shutdown)).await;
+    match handshake {
+        Ok(handshake) if handshake.is_http2 => {
+            Box::pin(serve_http2(handshake.stream, client, api, shutdown)).await;
         }
-        Ok(secured) => {
-            over_http1(Box::new(secured.stream), client, api, shutdown, Requests::Many).await;
+        Ok(handshake) => {
+            serve_http1(Box::new(handshake.stream), client, api, shutdown, Requests::Many).await;
         }
         // Debug level only: any client can connect and send garbage.
         Err(error) => tracing::debug!(%error, "HTTPS handshake failed"),
@@ -221,11 +229,11 @@ enum Requests {
 
 /// Records the connection's latest request for overload reports, and attaches the client address to
 /// the request.
-fn note<B>(client: &Client, request: &mut Request<B>) {
-    if let Some(seat) = &client.seat {
-        let program = request.headers().get(USER_AGENT).and_then(|name| name.to_str().ok());
+fn record_request<B>(client: &Client, request: &mut Request<B>) {
+    if let Some(permit) = &client.permit {
+        let user_agent = request.headers().get(USER_AGENT).and_then(|name| name.to_str().ok());
         let (method, path) = (request.method().as_str(), request.uri().path());
-        seat.used_for(method, path, program.unwrap_or_default());
+        permit.last_request(method, path, user_agent.unwrap_or_default());
     }
     if let Some(address) = client.address {
         request.extensions_mut().insert(ClientAddress(address));
@@ -233,7 +241,7 @@ fn note<B>(client: &Client, request: &mut Request<B>) {
 }
 
 /// Serves an HTTP/1 connection until it closes.
-async fn over_http1(
+async fn serve_http1(
     stream: Box<dyn Stream>,
     client: &Client,
     api: HttpApi,
@@ -241,90 +249,90 @@ async fn over_http1(
     requests: Requests,
 ) {
     let service = service_fn(move |mut request| {
-        note(client, &mut request);
-        let answered = match names_its_host(&request) {
-            true => Either::Left(api.answer(request)),
-            false => Either::Right(std::future::ready(without_host())),
+        record_request(client, &mut request);
+        let response = match has_valid_host(&request) {
+            true => Either::Left(api.respond(request)),
+            false => Either::Right(std::future::ready(missing_host_response())),
         };
-        answered.map(Ok::<_, Infallible>)
+        response.map(Ok::<_, Infallible>)
     });
     let mut builder = http1::Builder::new();
     builder
         .title_case_headers(true)
         .keep_alive(requests == Requests::Many)
         .timer(TokioTimer::new())
-        // hyper's timeout would also count idle time between requests; `Targets` does not.
+        // hyper's timeout would also count idle time between requests; `LenientUriStream` does not.
         .header_read_timeout(None)
-        .max_buf_size(MAX_HEADERS)
+        .max_buf_size(MAX_HEADER_BYTES)
         .max_headers(MAX_HEADER_COUNT);
-    let stream = TokioIo::new(Targets::within(HEADER_PATIENCE, stream));
+    let stream = TokioIo::new(LenientUriStream::new(HEADER_TIMEOUT, stream));
     let connection = pin!(builder.serve_connection(stream, service));
-    until_ended(connection, shutdown).await;
+    drive_connection(connection, shutdown).await;
 }
 
 /// Returns `true` if the request has exactly one `Host` header, or none before HTTP/1.1 (RFC 9112,
 /// 3.2).
-fn names_its_host<B>(request: &Request<B>) -> bool {
+fn has_valid_host<B>(request: &Request<B>) -> bool {
     let hosts = request.headers().get_all(HOST).iter().count();
     hosts == 1 || (hosts == 0 && request.version() < Version::HTTP_11)
 }
 
-fn without_host() -> Response<ReplyBody> {
+fn missing_host_response() -> Response<ReplyBody> {
     let text = "400 Bad Request: HTTP/1.1 needs one Host header";
-    Reply::from(Failure::bad_request(text)).with_header("connection", "close").into_response()
+    Reply::from(HttpError::bad_request(text)).with_header("connection", "close").into_response()
 }
 
 /// Serves an HTTP/2 connection until it closes.
-async fn over_http2(
+async fn serve_http2(
     stream: impl Stream,
     client: &Client,
     api: HttpApi,
     shutdown: CancellationToken,
 ) {
     let service = service_fn(move |mut request| {
-        note(client, &mut request);
-        api.answer(request).map(Ok::<_, Infallible>)
+        record_request(client, &mut request);
+        api.respond(request).map(Ok::<_, Infallible>)
     });
     let mut builder = http2::Builder::new(TokioExecutor::new());
     builder
         .timer(TokioTimer::new())
-        .keep_alive_interval(KEEPALIVE)
-        .keep_alive_timeout(KEEPALIVE_ANSWER)
+        .keep_alive_interval(KEEPALIVE_INTERVAL)
+        .keep_alive_timeout(KEEPALIVE_TIMEOUT)
         .max_concurrent_streams(MAX_STREAMS)
-        .max_header_list_size(MAX_HEADERS as u32);
-    let stream = Resets::new(Prefaced::within(PREFACE_PATIENCE, stream, None));
+        .max_header_list_size(MAX_HEADER_BYTES as u32);
+    let stream = ResetRewriter::new(PrefaceTimeout::new(PREFACE_TIMEOUT, stream, None));
     let connection = pin!(builder.serve_connection(TokioIo::new(stream), service));
-    until_ended(connection, shutdown).await;
+    drive_connection(connection, shutdown).await;
 }
 
 /// Drives a connection to completion. On shutdown, finishes in-flight requests and accepts no more.
 /// The caller pins the connection so that the long-lived future holds only one copy of it.
-async fn until_ended<C>(mut connection: Pin<&mut C>, shutdown: CancellationToken)
+async fn drive_connection<C>(mut connection: Pin<&mut C>, shutdown: CancellationToken)
 where
     C: GracefulConnection<Error = hyper::Error>,
 {
-    let ended = tokio::select! {
-        ended = repolled(connection.as_mut()) => ended,
+    let result = tokio::select! {
+        result = repoll_on_self_wake(connection.as_mut()) => result,
         () = shutdown.cancelled() => {
             connection.as_mut().graceful_shutdown();
             connection.await
         }
     };
-    if let Err(error) = ended {
+    if let Err(error) = result {
         // Debug level only: clients may disconnect at any time.
         tracing::debug!(%error, "HTTP connection closed with an error");
     }
 }
 
-/// Sends a 429 and closes the connection. With `has_time` set, drains the client's input first, so
+/// Sends a 429 and closes the connection. With `linger` set, drains the client's input first, so
 /// that a TCP reset does not discard the response.
-async fn refuse(mut stream: TcpStream, has_time: bool) {
-    let refusal = async {
-        stream.write_all(TOO_MANY).await?;
+async fn reject(mut stream: TcpStream, linger: bool) {
+    let rejection = async {
+        stream.write_all(TOO_MANY_CONNECTIONS).await?;
         stream.shutdown().await?;
-        let most = if has_time { REFUSAL_BYTES } else { 0 };
-        tokio::io::copy(&mut stream.take(most), &mut tokio::io::sink()).await
+        let limit = if linger { MAX_REJECT_DRAIN_BYTES } else { 0 };
+        tokio::io::copy(&mut stream.take(limit), &mut tokio::io::sink()).await
     };
     // Ignore errors: the connection is closing anyway.
-    let _ = tokio::time::timeout(REFUSAL_PATIENCE, refusal).await;
+    let _ = tokio::time::timeout(REJECT_TIMEOUT, rejection).await;
 }

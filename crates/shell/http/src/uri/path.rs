@@ -45,7 +45,7 @@ fn needs_cleaning(raw: &str) -> bool {
 }
 
 /// Decodes and validates the path suffix after the endpoint prefix.
-pub(crate) fn rest(raw: &str) -> Result<String, PathError> {
+pub(crate) fn decode_suffix(raw: &str) -> Result<String, PathError> {
     let decoded = decode_path(raw)?;
     if decoded.chars().all(is_printable) { Ok(decoded) } else { Err(PathError::Unprintable) }
 }
@@ -69,16 +69,16 @@ mod tests {
 
     #[test]
     fn redirects_empty_and_dot_segments() {
-        let to = |raw: &str| cleaned(raw).unwrap_or_else(|| "unchanged".to_owned());
-        assert_eq!(to("/v1//catalog/nodes"), "/v1/catalog/nodes");
-        assert_eq!(to("//evil.example/x"), "/evil.example/x");
-        assert_eq!(to("/v1/catalog/../status/leader"), "/v1/status/leader");
-        assert_eq!(to("/v1/./health/service//"), "/v1/health/service/");
-        assert_eq!(to("/../.."), "/");
-        assert_eq!(to("//"), "/");
-        assert_eq!(to("/v1/kv//app/name"), "/v1/kv/app/name");
-        assert_eq!(to("/v1/kv/a/./b/../c//"), "/v1/kv/a/c/");
-        for fine in [
+        let redirect = |raw: &str| cleaned(raw).unwrap_or_else(|| "unchanged".to_owned());
+        assert_eq!(redirect("/v1//catalog/nodes"), "/v1/catalog/nodes");
+        assert_eq!(redirect("//evil.example/x"), "/evil.example/x");
+        assert_eq!(redirect("/v1/catalog/../status/leader"), "/v1/status/leader");
+        assert_eq!(redirect("/v1/./health/service//"), "/v1/health/service/");
+        assert_eq!(redirect("/../.."), "/");
+        assert_eq!(redirect("//"), "/");
+        assert_eq!(redirect("/v1/kv//app/name"), "/v1/kv/app/name");
+        assert_eq!(redirect("/v1/kv/a/./b/../c//"), "/v1/kv/a/c/");
+        for clean in [
             "/",
             "/v1/catalog/nodes",
             "/v1/health/service/",
@@ -86,23 +86,23 @@ mod tests {
             "/v1/kv/%2E%2E/a",
             "/v1/kv/...",
         ] {
-            assert_eq!(to(fine), "unchanged", "{fine}");
+            assert_eq!(redirect(clean), "unchanged", "{clean}");
         }
     }
 
     #[test]
     fn decodes_suffix_once() {
-        assert_eq!(rest("a%2Fb//c%20d").unwrap(), "a/b//c d");
-        assert_eq!(rest("100%2525").unwrap(), "100%25");
-        assert_eq!(rest("gr%C3%BCn").unwrap(), "grün");
+        assert_eq!(decode_suffix("a%2Fb//c%20d").unwrap(), "a/b//c d");
+        assert_eq!(decode_suffix("100%2525").unwrap(), "100%25");
+        assert_eq!(decode_suffix("gr%C3%BCn").unwrap(), "grün");
     }
 
     #[test]
     fn rejects_non_printable_characters() {
         for bad in ["%00", "a%0Ab", "%E2%80%8B", "%C2%A0"] {
-            assert_eq!(rest(bad), Err(PathError::Unprintable), "{bad}");
+            assert_eq!(decode_suffix(bad), Err(PathError::Unprintable), "{bad}");
         }
-        assert!(matches!(rest("%ff"), Err(PathError::Escape(_))));
+        assert!(matches!(decode_suffix("%ff"), Err(PathError::Escape(_))));
     }
 
     proptest! {
@@ -112,7 +112,7 @@ mod tests {
                 prop_assert!(path.starts_with('/') && !path.starts_with("//"));
                 prop_assert!(cleaned(&path).is_none(), "{} -> {}", raw, path);
             }
-            let _ = rest(&raw);
+            let _ = decode_suffix(&raw);
         }
     }
 }

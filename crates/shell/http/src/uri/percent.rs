@@ -30,15 +30,15 @@ pub(crate) fn decode_query(text: &str) -> Result<String, EscapeError> {
 }
 
 /// Like [`decode_query`], but replaces invalid UTF-8 with `\u{fffd}`, as Consul does in responses.
-pub(crate) fn decode_report(text: &str) -> Result<String, EscapeError> {
-    Ok(String::from_utf8_lossy(&bytes(text, true)?).into_owned())
+pub(crate) fn decode_query_lossy(text: &str) -> Result<String, EscapeError> {
+    Ok(String::from_utf8_lossy(&decode_bytes(text, true)?).into_owned())
 }
 
 fn decode(text: &str, plus_is_space: bool) -> Result<String, EscapeError> {
-    String::from_utf8(bytes(text, plus_is_space)?).map_err(|_| EscapeError::Utf8)
+    String::from_utf8(decode_bytes(text, plus_is_space)?).map_err(|_| EscapeError::Utf8)
 }
 
-fn bytes(text: &str, plus_is_space: bool) -> Result<Vec<u8>, EscapeError> {
+fn decode_bytes(text: &str, plus_is_space: bool) -> Result<Vec<u8>, EscapeError> {
     // The library passes malformed escapes through; Consul rejects them.
     let has_digits = |rest: &str| {
         rest.as_bytes().get(..2).is_some_and(|two| two.iter().all(u8::is_ascii_hexdigit))
@@ -55,7 +55,7 @@ fn bytes(text: &str, plus_is_space: bool) -> Result<Vec<u8>, EscapeError> {
 }
 
 /// Decodes escaped letters, digits, `-`, `_` and `~` (RFC 3986, 6.2.2.2). Routing uses the result.
-pub(crate) fn unescaped_names(path: &str) -> Cow<'_, str> {
+pub(crate) fn decode_unreserved(path: &str) -> Cow<'_, str> {
     if !path.contains('%') {
         return path.into();
     }
@@ -66,8 +66,8 @@ pub(crate) fn unescaped_names(path: &str) -> Cow<'_, str> {
         plain.push_str(before);
         let digits = escape.get(1..3);
         let byte = digits.and_then(|digits| u8::from_str_radix(digits, 16).ok());
-        let needless = |byte: &u8| byte.is_ascii_alphanumeric() || b"-_~".contains(byte);
-        match byte.filter(needless) {
+        let is_unreserved = |byte: &u8| byte.is_ascii_alphanumeric() || b"-_~".contains(byte);
+        match byte.filter(is_unreserved) {
             Some(byte) => plain.push(char::from(byte)),
             None => plain.push_str(escape.get(..3).unwrap_or(escape)),
         }
@@ -96,10 +96,11 @@ mod tests {
 
     #[test]
     fn decodes_only_unreserved_escapes() {
-        let plain = unescaped_names;
+        let plain = decode_unreserved;
         assert_eq!(plain("/v1/cata%6Cog/%6eodes"), "/v1/catalog/nodes");
-        for meant in ["/v1/kv/%2F%2E%2e%20", "%2541", "%C3%BC", "a%", "a%4", "%zz", "%\u{fc}41"] {
-            assert_eq!(plain(meant), meant);
+        for unchanged in ["/v1/kv/%2F%2E%2e%20", "%2541", "%C3%BC", "a%", "a%4", "%zz", "%\u{fc}41"]
+        {
+            assert_eq!(plain(unchanged), unchanged);
         }
     }
 
@@ -117,7 +118,7 @@ mod tests {
             let _ = decode_path(&text);
             let _ = decode_query(&text);
             if let Ok(decoded) = decode_path(&text) {
-                prop_assert_eq!(decode_path(&unescaped_names(&text)).unwrap(), decoded);
+                prop_assert_eq!(decode_path(&decode_unreserved(&text)).unwrap(), decoded);
             }
         }
 

@@ -1,6 +1,6 @@
 //! Query string parsing into ordered name-value pairs. Names are case-sensitive.
 
-use crate::uri::percent::{EscapeError, decode_query, decode_report};
+use crate::uri::percent::{EscapeError, decode_query, decode_query_lossy};
 
 /// A malformed query string.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -28,7 +28,8 @@ impl Params {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
             let name = decode_query(name)?;
             // Check output may be in any encoding.
-            let value = if name == "note" { decode_report(value) } else { decode_query(value) }?;
+            let value =
+                if name == "note" { decode_query_lossy(value) } else { decode_query(value) }?;
             pairs.push((name, value));
         }
         Ok(Self(pairs))
@@ -41,12 +42,12 @@ impl Params {
 
     /// Returns `true` if the parameter is present, with or without a value.
     pub(crate) fn has(&self, name: &str) -> bool {
-        self.0.iter().any(|(found, _)| found == name)
+        self.0.iter().any(|(key, _)| key == name)
     }
 
     /// Returns the first value of `name`, or `""` if absent.
     pub(crate) fn get(&self, name: &str) -> &str {
-        let pair = self.0.iter().find(|(found, _)| found == name);
+        let pair = self.0.iter().find(|(key, _)| key == name);
         pair.map(|(_, value)| value.as_str()).unwrap_or_default()
     }
 
@@ -57,7 +58,7 @@ impl Params {
 
     /// Returns all values of `name` in order.
     pub(crate) fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
-        self.0.iter().filter(move |(found, _)| found == name).map(|(_, value)| value.as_str())
+        self.0.iter().filter(move |(key, _)| key == name).map(|(_, value)| value.as_str())
     }
 
     /// Returns the parameter names, sorted and deduplicated.

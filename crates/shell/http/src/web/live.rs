@@ -12,12 +12,12 @@ use hyper::body::Frame;
 use model::{Caller, acl::ANONYMOUS_ACCESSOR};
 use server::Identity;
 use tokio::time::{Instant, sleep_until};
-use ui::{Page, Parts, Shell, Visitor, beat, page::Topic};
+use ui::{Page, Parts, Shell, Visitor, heartbeat_event, page::Topic};
 
-use super::{Visit, page, visitor::Guest};
+use super::{UiRequest, page, visitor::UiCaller};
 use crate::{
     api::HttpApi,
-    error::Failure,
+    error::HttpError,
     live_views::{
         View,
         stream_quota::{Share, StreamPermit},
@@ -27,12 +27,12 @@ use crate::{
 };
 
 /// Interval between heartbeat events.
-const BEAT: Duration = Duration::from_secs(10);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
 /// Minimum interval between updates. The first change after an idle period is sent immediately.
-const PAUSE: Duration = Duration::from_millis(100);
+const MIN_UPDATE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// State of one client's update stream.
-struct Following {
+struct Subscription {
     api: HttpApi,
     caller: Caller,
     page: Page,
@@ -42,55 +42,56 @@ struct Following {
     /// Fingerprint of the content that the client had when it connected.
     mark: String,
     /// Last view sent and the identity it was read with; `None` before the first update.
-    shown: Option<(Arc<View>, Arc<Identity>)>,
-    next_beat: Instant,
+    last_sent: Option<(Arc<View>, Arc<Identity>)>,
+    next_heartbeat: Instant,
     next_update: Instant,
     _permit: StreamPermit,
 }
 
-impl Visit {
-    pub(super) async fn follow(&self) -> Reply {
-        self.followed().await.unwrap_or_else(Reply::from)
+impl UiRequest {
+    pub(super) async fn stream_updates(&self) -> Reply {
+        self.try_stream_updates().await.unwrap_or_else(Reply::from)
     }
 
-    async fn followed(&self) -> Result<Reply, Failure> {
+    async fn try_stream_updates(&self) -> Result<Reply, HttpError> {
         let params = Params::parse(&self.query)?;
         let address = params.get("page");
         let (path, query) = address.split_once('?').unwrap_or((address, ""));
-        let page = self.named(path, query).ok_or_else(|| Failure::not_found("no such page"))?;
+        let page =
+            self.resolve_page(path, query).ok_or_else(|| HttpError::not_found("no such page"))?;
         if self.method == Method::HEAD {
-            return Ok(Reply::of_type("text/event-stream", Bytes::new()));
+            return Ok(Reply::from_content("text/event-stream", Bytes::new()));
         }
-        let Guest { caller, visitor } = self.guest();
-        if visitor == Visitor::Former {
+        let UiCaller { caller, visitor } = self.ui_caller();
+        if visitor == Visitor::InvalidToken {
             // The page itself reports the invalid token and shows the anonymous view.
-            return Err(Failure::new(StatusCode::FORBIDDEN, "ACL not found"));
+            return Err(HttpError::new(StatusCode::FORBIDDEN, "ACL not found"));
         }
         let permit = self.api.views().streams().acquire(match &visitor {
-            Visitor::Holder { accessor, .. } if &**accessor != ANONYMOUS_ACCESSOR => {
+            Visitor::Authenticated { accessor, .. } if &**accessor != ANONYMOUS_ACCESSOR => {
                 vec![Share::Token(accessor.clone())]
             }
-            Visitor::Anybody => vec![Share::Address(self.client)],
+            Visitor::AclsDisabled => vec![Share::Address(self.client)],
             _ => vec![Share::Address(self.client), Share::Anonymous],
         })?;
         // Query once up front, so that a rejection is an HTTP error instead of an empty stream.
-        page::ask(&self.api, &caller, &page).await?;
+        page::query_page(&self.api, &caller, &page).await?;
         let (now, shell) = (Instant::now(), self.shell(visitor));
-        let following = Following {
+        let subscription = Subscription {
             api: self.api.clone(),
             name: view_name(&shell, &page),
             caller,
             page,
             shell,
             mark: params.get("mark").to_owned(),
-            shown: None,
-            next_beat: now,
+            last_sent: None,
+            next_heartbeat: now,
             next_update: now,
             _permit: permit,
         };
-        let events = futures_util::stream::unfold(following, |mut following| async move {
-            let events = following.next().await?;
-            Some((Ok::<_, Infallible>(Frame::data(Bytes::from(events))), following))
+        let events = futures_util::stream::unfold(subscription, |mut subscription| async move {
+            let events = subscription.next().await?;
+            Some((Ok::<_, Infallible>(Frame::data(Bytes::from(events))), subscription))
         });
         let reply = Reply::events(StreamBody::new(events).boxed_unsync());
         // `X-Accel-Buffering` stops reverse proxies from buffering events.
@@ -102,13 +103,15 @@ impl Visit {
 /// because they highlight the caller's own.
 fn view_name(shell: &Shell, page: &Page) -> String {
     let mut shell = shell.clone();
-    if matches!(shell.visitor, Visitor::Holder { .. }) && !matches!(page.topic, Topic::Acl(_)) {
-        shell.visitor = Visitor::Holder { name: "".into(), accessor: "".into() };
+    if matches!(shell.visitor, Visitor::Authenticated { .. })
+        && !matches!(page.topic, Topic::Acl(_))
+    {
+        shell.visitor = Visitor::Authenticated { name: "".into(), accessor: "".into() };
     }
-    format!("{} {}", page::form(&shell), page.path())
+    format!("{} {}", page::cache_key(&shell), page.path())
 }
 
-impl Following {
+impl Subscription {
     /// Returns the next events, or `None` on shutdown or a failed query, after which the client
     /// reconnects.
     async fn next(&mut self) -> Option<String> {
@@ -117,11 +120,11 @@ impl Following {
             tokio::select! {
                 biased;
                 () = api.stopping() => return None,
-                () = sleep_until(self.next_beat) => {
-                    self.next_beat = Instant::now() + BEAT;
-                    return Some(beat(self.api.agent().cluster().now()));
+                () = sleep_until(self.next_heartbeat) => {
+                    self.next_heartbeat = Instant::now() + HEARTBEAT_INTERVAL;
+                    return Some(heartbeat_event(self.api.agent().cluster().now()));
                 }
-                () = self.due() => {}
+                () = self.wait_for_change() => {}
             }
             let events = self.update().await?;
             if !events.is_empty() {
@@ -131,8 +134,8 @@ impl Following {
     }
 
     /// Waits until the page may have changed and the minimum update interval has elapsed.
-    async fn due(&self) {
-        if let Some((view, identity)) = &self.shown {
+    async fn wait_for_change(&self) {
+        if let Some((view, identity)) = &self.last_sent {
             // A permission change can also change the page.
             tokio::select! {
                 () = view.changed() => {}
@@ -147,18 +150,18 @@ impl Following {
         // Resolve the identity before reading the page, so that no permission change is missed. An
         // unknown token ends the stream.
         let identity = self.api.agent().cluster().identify(&self.caller).ok()?;
-        let read = page::ask(&self.api, &self.caller, &self.page).await.ok()?;
+        let read = page::query_page(&self.api, &self.caller, &self.page).await.ok()?;
         let view = self.api.views().view(&self.name, &read.result);
         let parts = view.parts(&self.shell);
-        let nothing = Parts::default();
-        let before = match &self.shown {
-            Some((shown, _)) => shown.parts(&self.shell),
-            None if parts.mark() == self.mark => parts,
-            None => &nothing,
+        let empty = Parts::default();
+        let before = match &self.last_sent {
+            Some((last_sent, _)) => last_sent.parts(&self.shell),
+            None if parts.fingerprint() == self.mark => parts,
+            None => &empty,
         };
-        let events = parts.since(before).into_iter().map(ui::Part::event).collect();
-        self.shown = Some((view, identity));
-        self.next_update = Instant::now() + PAUSE;
+        let events = parts.changed_since(before).into_iter().map(ui::Part::event).collect();
+        self.last_sent = Some((view, identity));
+        self.next_update = Instant::now() + MIN_UPDATE_INTERVAL;
         Some(events)
     }
 }
@@ -170,7 +173,7 @@ mod tests {
     #[test]
     fn tokens_share_view_except_on_acl_pages() {
         let name = |accessor: &str, path: &str| {
-            let visitor = Visitor::Holder { name: "n".into(), accessor: accessor.into() };
+            let visitor = Visitor::Authenticated { name: "n".into(), accessor: accessor.into() };
             view_name(&Shell { visitor, ..Shell::new("dc1", "1") }, &Page::parse(path, "").unwrap())
         };
         assert_eq!(name("a", "dc1/services"), name("b", "dc1/services"));

@@ -4,73 +4,73 @@ use bytes::Bytes;
 use http::StatusCode;
 use model::Caller;
 use server::{QueryResult, ReadOptions};
-use ui::{CONTENT_SECURITY_POLICY, Facts, Page, Shell};
+use ui::{CONTENT_SECURITY_POLICY, Page, PageData, Shell};
 
-use super::{Visit, visitor::Guest};
-use crate::{api::HttpApi, error::Failure, response::reply::Reply};
+use super::{UiRequest, visitor::UiCaller};
+use crate::{api::HttpApi, error::HttpError, response::reply::Reply};
 
 /// OIDC redirect path, the same as in Consul's UI.
 const CALLBACK: &str = "oidc/callback";
 
-impl Visit {
+impl UiRequest {
     pub(super) async fn page(&self) -> Reply {
-        let Guest { caller, visitor } = self.guest();
+        let UiCaller { caller, visitor } = self.ui_caller();
         let (shell, now) = (self.shell(visitor), self.api.agent().cluster().now());
-        let Some(page) = self.named(&self.path, &self.query) else {
-            let facts = Facts::nowhere(self.datacenter(), &self.path, now);
+        let Some(page) = self.resolve_page(&self.path, &self.query) else {
+            let facts = PageData::not_found(self.datacenter(), &self.path, now);
             return html(facts.html(&shell)).with_status(StatusCode::NOT_FOUND);
         };
-        match self.found(&caller, &shell, page.clone()).await {
+        match self.render(&caller, &shell, page.clone()).await {
             Ok(reply) => reply,
-            Err(Failure { status, text }) => {
-                html(Facts::refused(page, &text, now).html(&shell)).with_status(status)
+            Err(HttpError { status, text }) => {
+                html(PageData::error(page, &text, now).html(&shell)).with_status(status)
             }
         }
     }
 
-    async fn found(&self, caller: &Caller, shell: &Shell, page: Page) -> Result<Reply, Failure> {
+    async fn render(&self, caller: &Caller, shell: &Shell, page: Page) -> Result<Reply, HttpError> {
         self.api.agent().rate_limiter().admit(agent::Rpc::Read("Internal.UIPage"))?;
-        let read = ask(&self.api, caller, &page).await?;
+        let read = query_page(&self.api, caller, &page).await?;
         let facts = read.result.value();
         let status = if facts.is_found() { StatusCode::OK } else { StatusCode::NOT_FOUND };
         // Cache the rendered HTML, which is identical for clients with the same key.
         let body = read
             .result
-            .encoded(&form(shell), |_| Ok::<_, Failure>(facts.html(shell).into_bytes()))?;
+            .encoded(&cache_key(shell), |_| Ok::<_, HttpError>(facts.html(shell).into_bytes()))?;
         Ok(html(body).with_status(status))
     }
 
     /// Resolves a path and query string to a page of the local datacenter.
-    pub(super) fn named(&self, path: &str, query: &str) -> Option<Page> {
+    pub(super) fn resolve_page(&self, path: &str, query: &str) -> Option<Page> {
         // The OIDC callback has no datacenter in its path, and its query string is for the
         // client-side script.
         if path == CALLBACK {
             return Page::parse(&format!("{}/login", self.datacenter()), "");
         }
-        Page::parse(path, query).filter(|page| page.place.datacenter == *self.datacenter())
+        Page::parse(path, query).filter(|page| page.location.datacenter == *self.datacenter())
     }
 }
 
 /// Queries the data of a page.
-pub(super) async fn ask(
+pub(super) async fn query_page(
     api: &HttpApi,
     caller: &Caller,
     page: &Page,
-) -> Result<QueryResult<Facts>, Failure> {
+) -> Result<QueryResult<PageData>, HttpError> {
     tokio::select! {
         biased;
         read = api.agent().cluster().query_local(caller, page, ReadOptions::default()) => Ok(read?),
-        () = api.stopping() => Err(Failure::shutting_down()),
+        () = api.stopping() => Err(HttpError::shutting_down()),
     }
 }
 
 /// Returns the cache key for the inputs of a page's HTML other than its data.
-pub(super) fn form(shell: &Shell) -> String {
-    format!("html {} {} {:?}", shell.address, shell.peering == ui::Switch::On, shell.visitor)
+pub(super) fn cache_key(shell: &Shell) -> String {
+    format!("html {} {} {:?}", shell.address, shell.peering == ui::Toggle::On, shell.visitor)
 }
 
 fn html(body: impl Into<Bytes>) -> Reply {
-    Reply::of_type("text/html; charset=utf-8", body)
+    Reply::from_content("text/html; charset=utf-8", body)
         .with_header("content-security-policy", &CONTENT_SECURITY_POLICY)
         .with_header("referrer-policy", "no-referrer")
         // Pages may contain KV values, which must not be cached on disk.

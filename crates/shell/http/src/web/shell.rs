@@ -2,28 +2,28 @@
 
 use http::{HeaderMap, Uri, header::HOST, uri::Authority};
 use mesh::DefaultPolicy;
-use ui::{IntentionPolicy, Shell, Switch, Visitor};
+use ui::{IntentionPolicy, Shell, Toggle, Visitor};
 
-use super::Visit;
+use super::UiRequest;
 use crate::intention_policy;
 
 /// Returns the request's host and port, if present and valid.
 pub(super) fn host(uri: &Uri, headers: &HeaderMap) -> Option<String> {
-    let named = || headers.get(HOST)?.to_str().ok()?.parse::<Authority>().ok();
-    let authority = uri.authority().cloned().or_else(named)?;
+    let from_header = || headers.get(HOST)?.to_str().ok()?.parse::<Authority>().ok();
+    let authority = uri.authority().cloned().or_else(from_header)?;
     let port = authority.port().map_or_else(String::new, |port| format!(":{port}"));
     Some(format!("{}{port}", authority.host()))
 }
 
-impl Visit {
+impl UiRequest {
     pub(super) fn shell(&self, visitor: Visitor) -> Shell {
         let peering = match self.api.agent().cluster().require_peering() {
-            Ok(()) => Switch::On,
-            Err(_) => Switch::Off { setting: "peering { enabled = true }".into() },
+            Ok(()) => Toggle::On,
+            Err(_) => Toggle::Off { setting: "peering { enabled = true }".into() },
         };
         let host = self.host.as_deref().unwrap_or("127.0.0.1:8500");
         let address = format!("{}://{host}", self.api.views().scheme());
-        let policy = intention_policy::of(self.api.agent());
+        let policy = intention_policy::effective(self.api.agent());
         let allows_peers = policy == DefaultPolicy::Set(true);
         Shell {
             intention_policy: IntentionPolicy { allows_local: policy.allows(), allows_peers },

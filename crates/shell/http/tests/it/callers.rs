@@ -9,7 +9,7 @@ use crate::cluster::Cluster;
 const TABLE: &str = include_str!("../../../../pure/mesh/tests/data/calls.json");
 const CLUSTERS: [&str; 4] = ["home", "east", "west", "nowhere"];
 
-async fn authorized(cluster: &Cluster, uri: &str) -> crate::cluster::Answer {
+async fn authorize(cluster: &Cluster, uri: &str) -> crate::cluster::TestResponse {
     let body = json!({"Target": "db", "ClientCertURI": uri, "ClientCertSerial": "01"});
     cluster.call("POST", "/v1/agent/connect/authorize", &body.to_string()).await
 }
@@ -38,7 +38,7 @@ async fn run(cluster: &Cluster, command: &Value) -> Accepted {
 }
 
 /// Converts a SPIFFE ID to a `?source=` value, or returns `None` if it has no such form.
-fn by_name(uri: &str) -> Option<String> {
+fn source_param(uri: &str) -> Option<String> {
     let (host, path) = uri.strip_prefix("spiffe://")?.split_once('/')?;
     let name = path.rsplit('/').next()?;
     match host {
@@ -73,19 +73,22 @@ async fn authorization_matches_shared_case_table() {
                 let domain = format!("{name}.consul");
                 uri.replace(&format!("{{{name}}}"), if *name == "home" { home } else { &domain })
             });
-            let about = format!("{}: {call}", group["name"]);
-            let answer = authorized(&cluster, &uri).await.json();
-            assert_eq!(answer["Authorized"], call["allowed"], "{about}: {answer}");
-            let reason = answer["Reason"].as_str().unwrap();
-            assert!(reason.starts_with(call["reason"].as_str().unwrap()), "{about}: {answer}");
-            if let Some(source) = by_name(pattern) {
+            let context = format!("{}: {call}", group["name"]);
+            let response = authorize(&cluster, &uri).await.json();
+            assert_eq!(response["Authorized"], call["allowed"], "{context}: {response}");
+            let reason = response["Reason"].as_str().unwrap();
+            assert!(reason.starts_with(call["reason"].as_str().unwrap()), "{context}: {response}");
+            if let Some(source) = source_param(pattern) {
                 let path =
                     format!("/v1/connect/intentions/check?source={source}&destination=db&explain");
                 let check = cluster.get(&path).await.json();
-                assert_eq!(check["Allowed"], call["allowed"], "{about}: {check}");
-                let decides = check["Intentions"][0].as_str();
+                assert_eq!(check["Allowed"], call["allowed"], "{context}: {check}");
+                let matched_intention = check["Intentions"][0].as_str();
                 let is_matched = check["Reason"].as_str().unwrap().starts_with("Matched");
-                assert!(!is_matched || reason.ends_with(decides.unwrap()), "{about}: {check}");
+                assert!(
+                    !is_matched || reason.ends_with(matched_intention.unwrap()),
+                    "{context}: {check}"
+                );
             }
         }
         cluster.agent.shutdown().await;
@@ -98,9 +101,9 @@ async fn authorize_requires_service_certificate_uri() {
     let roots = cluster.get("/v1/connect/ca/roots").await.json();
     let uri =
         format!("spiffe://{}/ns/default/dc/dc1/svc/web", roots["TrustDomain"].as_str().unwrap());
-    let first = authorized(&cluster, &uri).await;
+    let first = authorize(&cluster, &uri).await;
     assert_eq!((first.status, &*first.headers["x-cache"]), (200, "MISS"), "{first:?}");
-    let second = authorized(&cluster, &uri).await;
+    let second = authorize(&cluster, &uri).await;
     assert_eq!((&*second.headers["x-cache"], &*second.headers["age"]), ("HIT", "0"));
     for (body, text) in [
         (json!({}), "Target service must be specified"),
@@ -111,8 +114,8 @@ async fn authorize_requires_service_certificate_uri() {
         ),
         (json!({"Nope": 1}), "Request decode failed: json: unknown field \"Nope\""),
     ] {
-        let answer = cluster.call("POST", "/v1/agent/connect/authorize", &body.to_string()).await;
-        assert_eq!(answer.error(), (400, text));
+        let response = cluster.call("POST", "/v1/agent/connect/authorize", &body.to_string()).await;
+        assert_eq!(response.error(), (400, text));
     }
     cluster.agent.shutdown().await;
 }

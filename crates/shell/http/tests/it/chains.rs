@@ -36,16 +36,16 @@ async fn post_applies_chain_overrides() {
     let body = json!({"OverrideMeshGateway": {"Mode": "local"}, "OverrideProtocol": "grpc",
         "OverrideConnectTimeout": "22s"});
     let path = format!("{CHAIN}?compile-dc=dc2");
-    let asked = cluster.call("POST", &path, &body.to_string()).await;
-    let chain = asked.json()["Chain"].take();
+    let response = cluster.call("POST", &path, &body.to_string()).await;
+    let chain = response.json()["Chain"].take();
     assert_eq!((&chain["Datacenter"], &chain["Protocol"]), (&json!("dc2"), &json!("grpc")));
     assert_eq!(chain["CustomizationHash"], "98809527");
     for (body, problem) in [
         (r#"{"OverrideMeshGateway": {"Mode": "x"}}"#, "Invalid OverrideMeshGateway.Mode parameter"),
         (r#"{"OverrideConnectTimeout": "soon"}"#, "Request decoding failed: "),
     ] {
-        let refused = cluster.call("POST", CHAIN, body).await;
-        assert!(refused.status == 400 && refused.body.starts_with(problem), "{refused:?}");
+        let rejected = cluster.call("POST", CHAIN, body).await;
+        assert!(rejected.status == 400 && rejected.body.starts_with(problem), "{rejected:?}");
     }
     assert_eq!(cluster.call("POST", CHAIN, r#"{"Other": 1}"#).await.status, 200);
     let nameless = cluster.get("/v1/discovery-chain/").await;
@@ -64,7 +64,7 @@ async fn merge_central_config_includes_proxy_defaults() {
     write(&cluster, global).await;
     write(&cluster, json!({"Kind": "service-defaults", "Name": "web", "Protocol": "http"})).await;
     let config = json!({"local_connect_timeout_ms": 1000, "protocol": "http"});
-    for (path, place) in [
+    for (path, pointer) in [
         ("/v1/health/service/web-proxy", "/0/Service/Proxy/Config"),
         ("/v1/health/connect/web", "/0/Service/Proxy/Config"),
         ("/v1/catalog/service/web-proxy", "/0/ServiceProxy/Config"),
@@ -72,9 +72,9 @@ async fn merge_central_config_includes_proxy_defaults() {
         ("/v1/catalog/node-services/n1", "/Services/0/Proxy/Config"),
     ] {
         let plain = cluster.get(path).await.json();
-        assert_eq!(plain.pointer(place), None, "{path}");
+        assert_eq!(plain.pointer(pointer), None, "{path}");
         let merged = cluster.get(&format!("{path}?merge-central-config")).await.json();
-        assert_eq!(merged.pointer(place), Some(&config), "{path}");
+        assert_eq!(merged.pointer(pointer), Some(&config), "{path}");
     }
     let merged = cluster.get("/v1/catalog/service/web-proxy?merge-central-config").await.json();
     assert_eq!(merged[0]["Address"], "10.0.0.1");

@@ -8,20 +8,20 @@ use http::Request;
 use http_api::HttpApi;
 use http_body_util::{BodyExt, Full};
 use model::acl::{AclSettings, DefaultPolicy};
-use product_tests::{poll::PATIENCE, ports};
+use product_tests::{poll::WAIT_TIMEOUT, ports};
 use serde_json::Value;
 use tokio::time::{Instant, interval};
 
 /// A buffered HTTP response.
 #[derive(Clone, Debug)]
-pub(crate) struct Answer {
+pub(crate) struct TestResponse {
     pub(crate) status: u16,
     /// Headers keyed by lowercase name.
     pub(crate) headers: BTreeMap<String, String>,
     pub(crate) body: String,
 }
 
-impl Answer {
+impl TestResponse {
     pub(crate) fn json(&self) -> Value {
         serde_json::from_str(&self.body).unwrap_or_else(|error| panic!("{error}: {self:?}"))
     }
@@ -68,45 +68,53 @@ impl Cluster {
         acl.default_policy = DefaultPolicy::Deny;
         acl.initial_management = Some(model::Secret::new(secret.to_owned()));
         let cluster = Self::launch(datacenter, 18_000, "node_name = \"own\"", Some(acl)).await;
-        cluster.eventually("/v1/connect/ca/roots", |answer| answer.body.contains("BEGIN")).await;
-        let own = format!("/v1/acl/token/self?token={secret}");
-        cluster.eventually(&own, |answer| answer.status == 200).await;
+        cluster
+            .eventually("/v1/connect/ca/roots", |response| response.body.contains("BEGIN"))
+            .await;
+        let self_path = format!("/v1/acl/token/self?token={secret}");
+        cluster.eventually(&self_path, |response| response.status == 200).await;
         cluster
     }
 
     /// Starts a default-deny agent whose ACLs are not yet bootstrapped.
-    pub(crate) async fn guarded() -> Self {
+    pub(crate) async fn with_acls() -> Self {
         let mut acl = AclSettings { enabled: true, ..AclSettings::default() };
         acl.default_policy = DefaultPolicy::Deny;
         let cluster = Self::launch("dc1", 18_000, "", Some(acl)).await;
         // The CA roots are readable without a token, whereas node lists would be filtered to empty.
-        cluster.eventually("/v1/connect/ca/roots", |answer| answer.body.contains("BEGIN")).await;
+        cluster
+            .eventually("/v1/connect/ca/roots", |response| response.body.contains("BEGIN"))
+            .await;
         cluster
     }
 
     async fn start(datacenter: &str, base: u16, settings: &str) -> Self {
         let cluster = Self::launch(datacenter, base, settings, None).await;
         let nodes = "/v1/catalog/nodes?partition=default";
-        cluster.eventually(nodes, |answer| answer.body.contains("consul-version")).await;
-        cluster.eventually("/v1/connect/ca/roots", |answer| answer.body.contains("BEGIN")).await;
+        cluster.eventually(nodes, |response| response.body.contains("consul-version")).await;
+        cluster
+            .eventually("/v1/connect/ca/roots", |response| response.body.contains("BEGIN"))
+            .await;
         cluster
     }
 
     /// Starts an agent with a reloadable configuration file.
-    pub(crate) async fn of_file(file: &Path) -> Self {
-        let ports = (ports::one(), ports::one());
+    pub(crate) async fn from_file(file: &Path) -> Self {
+        let ports = (ports::free_port(), ports::free_port());
         let hcl = format!(
             "bind_addr = \"127.0.0.1\" ports {{ http = -1 dns = -1 grpc = {} grpc_tls = {} }}",
             ports.0, ports.1
         );
         let args = ["-dev", "-hcl", &hcl, "-config-file", file.to_str().unwrap()];
-        let cluster = Self::of_args(&args, 18_000, ports, None).await;
-        cluster.eventually("/v1/connect/ca/roots", |answer| answer.body.contains("BEGIN")).await;
+        let cluster = Self::from_args(&args, 18_000, ports, None).await;
+        cluster
+            .eventually("/v1/connect/ca/roots", |response| response.body.contains("BEGIN"))
+            .await;
         cluster
     }
 
     async fn launch(datacenter: &str, base: u16, settings: &str, acl: Option<AclSettings>) -> Self {
-        let (grpc, grpc_tls) = (ports::one(), ports::one());
+        let (grpc, grpc_tls) = (ports::free_port(), ports::free_port());
         let hcl = format!(
             "datacenter = \"{datacenter}\" bind_addr = \"127.0.0.1\" {settings}
             ports {{ http = -1 https = -1 dns = -1 grpc = {grpc} grpc_tls = {grpc_tls}
@@ -115,10 +123,10 @@ impl Cluster {
             base + 301,
             base + 302
         );
-        Self::of_args(&["-dev", "-hcl", &hcl], base, (grpc, grpc_tls), acl).await
+        Self::from_args(&["-dev", "-hcl", &hcl], base, (grpc, grpc_tls), acl).await
     }
 
-    async fn of_args(
+    async fn from_args(
         args: &[&str],
         base: u16,
         (grpc, grpc_tls): (u16, u16),
@@ -136,49 +144,49 @@ impl Cluster {
     }
 
     /// Also maps the ports of `other` in responses.
-    pub(crate) fn knows(&mut self, other: &Self) {
+    pub(crate) fn map_ports_of(&mut self, other: &Self) {
         self.ports.extend(other.ports.iter().copied());
     }
 
     /// Sends a single request.
-    pub(crate) async fn call(&self, method: &str, path: &str, body: &str) -> Answer {
+    pub(crate) async fn call(&self, method: &str, path: &str, body: &str) -> TestResponse {
         let request = Request::builder().method(method).uri(path);
         self.send(request.body(Full::from(body.to_owned())).unwrap()).await
     }
 
-    pub(crate) async fn get(&self, path: &str) -> Answer {
+    pub(crate) async fn get(&self, path: &str) -> TestResponse {
         self.call("GET", path, "").await
     }
 
-    pub(crate) async fn put(&self, path: &str, body: &str) -> Answer {
+    pub(crate) async fn put(&self, path: &str, body: &str) -> TestResponse {
         self.call("PUT", path, body).await
     }
 
-    pub(crate) async fn send(&self, request: Request<Full<Bytes>>) -> Answer {
-        let (parts, body) = self.api.answer(request).await.into_parts();
+    pub(crate) async fn send(&self, request: Request<Full<Bytes>>) -> TestResponse {
+        let (parts, body) = self.api.respond(request).await.into_parts();
         let text = |value: &http::HeaderValue| value.to_str().unwrap().to_owned();
         let headers =
             parts.headers.iter().map(|(name, value)| (name.to_string(), text(value))).collect();
         let bytes = body.collect().await.unwrap().to_bytes();
         let body = String::from_utf8_lossy(&bytes).into_owned();
-        Answer { status: parts.status.as_u16(), headers, body: self.recorded_ports(body) }
+        TestResponse { status: parts.status.as_u16(), headers, body: self.recorded_ports(body) }
     }
 
     /// Polls `path` until the response satisfies the predicate.
     pub(crate) async fn eventually(
         &self,
         path: &str,
-        is_right: impl Fn(&Answer) -> bool,
-    ) -> Answer {
-        let deadline = Instant::now() + PATIENCE;
-        let mut pace = interval(Duration::from_millis(20));
+        predicate: impl Fn(&TestResponse) -> bool,
+    ) -> TestResponse {
+        let deadline = Instant::now() + WAIT_TIMEOUT;
+        let mut ticker = interval(Duration::from_millis(20));
         loop {
-            pace.tick().await;
-            let answer = self.get(path).await;
-            if is_right(&answer) {
-                return answer;
+            ticker.tick().await;
+            let response = self.get(path).await;
+            if predicate(&response) {
+                return response;
             }
-            assert!(Instant::now() < deadline, "timed out polling {path}: {answer:?}");
+            assert!(Instant::now() < deadline, "timed out polling {path}: {response:?}");
         }
     }
 

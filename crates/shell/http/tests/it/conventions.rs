@@ -23,8 +23,8 @@ async fn methods_paths_and_redirects() {
         // Browsers treat `/\\` as `//` and the rest as a host.
         ("//\\evil.example/", "/%5Cevil.example/"),
     ] {
-        let answer = cluster.get(path).await;
-        assert_eq!((answer.status, &*answer.headers["location"]), (307, location), "{path}");
+        let response = cluster.get(path).await;
+        assert_eq!((response.status, &*response.headers["location"]), (307, location), "{path}");
     }
     let unknown = cluster.get("/v1/nosuch").await;
     assert_eq!(unknown.error(), (404, "Invalid URL path: not a recognized HTTP API endpoint\n"));
@@ -46,14 +46,14 @@ async fn json_formatting_headers_and_tenancy() {
     // Dev mode indents; `?pretty` adds a newline.
     assert_eq!(cluster.get("/v1/catalog/datacenters").await.body, "[\n    \"dc1\"\n]");
     assert_eq!(cluster.get("/v1/catalog/datacenters?pretty").await.body, "[\n    \"dc1\"\n]\n");
-    let answer = cluster.get("/v1/nosuch").await;
-    assert_eq!(answer.headers["access-control-allow-origin"], "*");
-    assert!(!answer.headers.contains_key("bad name"));
+    let response = cluster.get("/v1/nosuch").await;
+    assert_eq!(response.headers["access-control-allow-origin"], "*");
+    assert!(!response.headers.contains_key("bad name"));
 
     for path in ["/v1/catalog/nodes?ns=a", "/v1/kv/a?partition=b", "/v1/peerings?partition=b"] {
-        let answer = cluster.get(path).await;
-        assert_eq!(answer.status, 400, "{path}: {answer:?}");
-        assert!(answer.body.contains("create it with: consul "), "{path}: {answer:?}");
+        let response = cluster.get(path).await;
+        assert_eq!(response.status, 400, "{path}: {response:?}");
+        assert!(response.body.contains("create it with: consul "), "{path}: {response:?}");
     }
     assert_eq!(cluster.get("/v1/catalog/nodes?ns=default&partition=default").await.status, 200);
     let body = r#"{"Name":"web","Partition":"b"}"#;
@@ -76,12 +76,12 @@ async fn limits_body_size_and_never_echoes_tokens() {
         .method("POST")
         .uri(format!("/v1/peering/establish?token={secret}"))
         .header("X-Consul-Token", secret);
-    let answer = cluster.send(request.body(Full::new(Bytes::from(body))).unwrap()).await;
-    assert_eq!(answer.status, 400);
-    assert!(!format!("{answer:?}").contains("hunter2"), "{answer:?}");
-    let wrong = cluster.put("/v1/agent/service/register", "{\"Name\":").await;
+    let response = cluster.send(request.body(Full::new(Bytes::from(body))).unwrap()).await;
+    assert_eq!(response.status, 400);
+    assert!(!format!("{response:?}").contains("hunter2"), "{response:?}");
+    let malformed = cluster.put("/v1/agent/service/register", "{\"Name\":").await;
     let text = "Request decode failed: EOF while parsing a value at line 1 column 8";
-    assert_eq!(wrong.error(), (400, text));
+    assert_eq!(malformed.error(), (400, text));
     cluster.agent.shutdown().await;
 }
 
@@ -91,7 +91,7 @@ async fn bodies_are_strictly_typed_except_config_entries() {
     let service = "/v1/agent/service/register";
     let check = "/v1/agent/check/register";
     let catalog = "/v1/catalog/register";
-    for (method, path, body, said) in [
+    for (method, path, body, message) in [
         ("PUT", service, r#"{"Name":7}"#, r#""Name" expected a string, got a number"#),
         ("PUT", service, r#"{"Name":["a"]}"#, r#""Name" expected a string, got a list"#),
         (
@@ -141,22 +141,22 @@ async fn bodies_are_strictly_typed_except_config_entries() {
     ] {
         let prefix =
             if method == "PUT" { "Request decode failed: " } else { "Body decoding failed: " };
-        let answer = cluster.call(method, path, body).await;
-        assert_eq!(answer.error(), (400, &*format!("{prefix}{said}")), "{path}: {body}");
+        let response = cluster.call(method, path, body).await;
+        assert_eq!(response.error(), (400, &*format!("{prefix}{message}")), "{path}: {body}");
     }
-    let nothing = r#"{"Name":"a","ID":null,"Tags":[null],"Port":null,"Check":null,"Meta":null}"#;
-    assert_eq!(cluster.put(service, nothing).await.status, 200);
+    let nulls = r#"{"Name":"a","ID":null,"Tags":[null],"Port":null,"Check":null,"Meta":null}"#;
+    assert_eq!(cluster.put(service, nulls).await.status, 200);
 
     let entry =
         r#"{"Kind":"service-defaults","Name":[7],"MaxInboundConnections":"5","Expose":[{}]}"#;
     assert_eq!(cluster.put("/v1/config", entry).await.status, 200);
     let stored = cluster.get("/v1/config/service-defaults/7").await.json();
     assert_eq!(stored["MaxInboundConnections"], 5);
-    let wrong = r#"{"Kind":"service-defaults","Name":"a","Meta":7}"#;
-    let answer = cluster.put("/v1/config", wrong).await;
+    let malformed = r#"{"Kind":"service-defaults","Name":"a","Meta":7}"#;
+    let response = cluster.put("/v1/config", malformed).await;
     assert!(
-        answer.status == 400 && answer.body.contains(r#""Meta" expected an object"#),
-        "{answer:?}"
+        response.status == 400 && response.body.contains(r#""Meta" expected an object"#),
+        "{response:?}"
     );
     cluster.agent.shutdown().await;
 }
@@ -170,6 +170,6 @@ async fn catalog_accepts_service_meta_that_txn_rejects() {
     assert_eq!(cluster.put("/v1/catalog/register", &node.to_string()).await.body.trim(), "true");
     assert_eq!(cluster.get("/v1/catalog/service/web").await.json()[0]["ServiceMeta"], meta);
     let set = json!([{"Service": {"Verb": "set", "Node": "n", "Service": service}}]);
-    let refused = cluster.put("/v1/txn", &set.to_string()).await;
-    assert!(refused.body.contains("Meta for node n and serviceID web: "), "{refused:?}");
+    let rejected = cluster.put("/v1/txn", &set.to_string()).await;
+    assert!(rejected.body.contains("Meta for node n and serviceID web: "), "{rejected:?}");
 }

@@ -5,9 +5,9 @@ use serde_json::{Value, json};
 use crate::cluster::Cluster;
 
 async fn put(cluster: &Cluster, path: &str, body: &Value) -> String {
-    let answer = cluster.put(path, &body.to_string()).await;
-    assert_eq!(answer.status, 200, "{path}: {}", answer.body);
-    answer.body
+    let response = cluster.put(path, &body.to_string()).await;
+    assert_eq!(response.status, 200, "{path}: {}", response.body);
+    response.body
 }
 
 async fn put_json(cluster: &Cluster, path: &str, body: &Value) -> Value {

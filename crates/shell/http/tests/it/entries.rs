@@ -25,9 +25,9 @@ async fn stores_ineffective_entry_with_warning() {
 #[tokio::test]
 async fn reports_stray_whitespace() {
     let cluster = Cluster::with("").await;
-    let kept = cluster.put("/v1/config", r#"{"Kind": "service-defaults", "Name": "e "}"#).await;
+    let written = cluster.put("/v1/config", r#"{"Kind": "service-defaults", "Name": "e "}"#).await;
     assert!(
-        kept.headers["x-consul-warning"].starts_with("Name \"e \" begins or ends with a space")
+        written.headers["x-consul-warning"].starts_with("Name \"e \" begins or ends with a space")
     );
     let entry = r#"{"Kind": "service-defaults", "Name": "e", "Protocol": "http "}"#;
     assert!(cluster.put("/v1/config", entry).await.body.contains("(with a space at its"));
@@ -46,8 +46,8 @@ async fn rejects_unwritable_kinds_like_consul() {
         ),
     ] {
         let entry = json!({"Kind": kind, "Name": "x"});
-        let refused = cluster.put("/v1/config", &entry.to_string()).await;
-        assert_eq!(refused.error(), (status, text));
+        let rejected = cluster.put("/v1/config", &entry.to_string()).await;
+        assert_eq!(rejected.error(), (status, text));
         assert_eq!(cluster.get(&format!("/v1/config/{kind}")).await.json(), json!([]));
     }
 }
@@ -56,14 +56,14 @@ async fn rejects_unwritable_kinds_like_consul() {
 async fn rejects_inline_certificate_with_mismatched_key() {
     let cluster = Cluster::with("").await;
     let pair = || {
-        let wanted = pki::AgentAuthority {
+        let params = pki::AgentCaParams {
             common_name: "a.example".to_owned(),
             lifetime: Duration::from_secs(3600),
             permitted_domains: Vec::new(),
             uri: None,
         };
-        let made = pki::new_agent_authority(&wanted, 1_800_000_000).unwrap();
-        (made.certificate, made.private_key.expose().clone())
+        let authority = pki::new_agent_ca(&params, 1_800_000_000).unwrap();
+        (authority.certificate, authority.private_key.expose().clone())
     };
     let ((certificate, key), (_, other)) = (pair(), pair());
     let entry = |key: &str| {
@@ -71,8 +71,8 @@ async fn rejects_inline_certificate_with_mismatched_key() {
             "PrivateKey": key});
         entry.to_string()
     };
-    let refused = cluster.put("/v1/config", &entry(&other)).await;
-    assert_eq!(refused.error(), (500, "tls: private key does not match public key"));
+    let rejected = cluster.put("/v1/config", &entry(&other)).await;
+    assert_eq!(rejected.error(), (500, "tls: private key does not match public key"));
     assert_eq!(cluster.get("/v1/config/inline-certificate/web").await.status, 404);
     assert_eq!(cluster.put("/v1/config", &entry(&key)).await.status, 200);
 }
@@ -83,12 +83,15 @@ async fn gateways_and_routes_report_status_conditions() {
     let status = async |path: &str| {
         let entry = cluster.get(&format!("/v1/config/{path}")).await.json();
         let conditions = entry["Status"]["Conditions"].as_array().cloned().unwrap_or_default();
-        let said = conditions.iter().map(|one| {
-            assert!(one["LastTransitionTime"].as_str().is_some_and(|time| time.ends_with('Z')));
-            let part = one["Resource"]["SectionName"].as_str().unwrap();
-            format!("{}={} {} {part}", one["Type"], one["Status"], one["Reason"]).replace('"', "")
+        let summaries = conditions.iter().map(|condition| {
+            assert!(
+                condition["LastTransitionTime"].as_str().is_some_and(|time| time.ends_with('Z'))
+            );
+            let part = condition["Resource"]["SectionName"].as_str().unwrap();
+            format!("{}={} {} {part}", condition["Type"], condition["Status"], condition["Reason"])
+                .replace('"', "")
         });
-        said.collect::<Vec<_>>()
+        summaries.collect::<Vec<_>>()
     };
     let route = json!({"Kind": "tcp-route", "Name": "db", "Services": [{"Name": "db"}],
         "Parents": [{"Name": "edge", "SectionName": "main"}]});

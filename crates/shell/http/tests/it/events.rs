@@ -16,17 +16,17 @@ async fn event_is_delivered_only_if_filters_match() {
         "TagFilter": "", "Version": 1, "LTime": 0,
     });
     assert_eq!(fired, expected);
-    for elsewhere in ["node=^x", "service=web", "service=.*&tag=v9"] {
-        let path = format!("/v1/event/fire/restart?{elsewhere}");
-        let answer = cluster.put(&path, "").await.json();
-        assert_eq!(answer["Payload"], Value::Null);
+    for filter in ["node=^x", "service=web", "service=.*&tag=v9"] {
+        let path = format!("/v1/event/fire/restart?{filter}");
+        let response = cluster.put(&path, "").await.json();
+        assert_eq!(response["Payload"], Value::Null);
     }
     let web = r#"{"Name": "web", "Tags": ["v1"]}"#;
     cluster.put("/v1/agent/service/register", web).await;
     cluster.put("/v1/event/fire/restart?service=^web$&tag=v1", "").await;
-    let heard = cluster.get("/v1/event/list").await;
+    let listed = cluster.get("/v1/event/list").await;
     let names: Vec<Value> =
-        heard.json().as_array().unwrap().iter().map(|event| event["Name"].clone()).collect();
+        listed.json().as_array().unwrap().iter().map(|event| event["Name"].clone()).collect();
     assert_eq!(names, ["deploy", "restart"]);
     let one = cluster.get("/v1/event/list?name=deploy").await;
     assert_eq!(one.json()[0]["LTime"], 2);
@@ -45,22 +45,23 @@ async fn blocking_list_wakes_on_next_event_with_name() {
         cluster.put("/v1/event/fire/other", "").await;
         cluster.put("/v1/event/fire/deploy", "2").await;
     };
-    let (heard, ()) = tokio::join!(cluster.get(&path), change);
-    assert_eq!(heard.json().as_array().map(Vec::len), Some(2));
+    let (listed, ()) = tokio::join!(cluster.get(&path), change);
+    assert_eq!(listed.json().as_array().map(Vec::len), Some(2));
     let same = cluster.get(&format!("{path}&wait=1ms")).await;
     assert_ne!(same.index(), first.index());
     let last = format!("/v1/event/list?index={}&wait=1ms", same.index());
     assert_eq!(cluster.get(&last).await.index(), same.index(), "the wait times out");
     let path = format!("/v1/event/list?index={}", same.index());
-    let waits = cluster.get(&path);
-    let ended = async {
+    let blocking = cluster.get(&path);
+    let shutdown = async {
         tokio::task::yield_now().await;
         cluster.agent.shutdown().await;
     };
-    let (answer, ()) = timeout(Duration::from_secs(60), async { tokio::join!(waits, ended) })
-        .await
-        .expect("shutdown must not wait for a blocking query");
-    assert_eq!(answer.status, 503);
+    let (response, ()) =
+        timeout(Duration::from_secs(60), async { tokio::join!(blocking, shutdown) })
+            .await
+            .expect("shutdown must not wait for a blocking query");
+    assert_eq!(response.status, 503);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -78,8 +79,8 @@ async fn rejects_invalid_events_with_consul_messages() {
             "error broadcasting event: user event exceeds configured limit of 512 bytes before encoding",
         ),
     ] {
-        let refused = cluster.put(&format!("/v1/event/fire/{path}"), body).await;
-        assert_eq!(refused.error(), (status, text));
+        let rejected = cluster.put(&format!("/v1/event/fire/{path}"), body).await;
+        assert_eq!(rejected.error(), (status, text));
     }
     assert_eq!(cluster.get("/v1/event/list").await.json(), json!([]));
     cluster.agent.shutdown().await;

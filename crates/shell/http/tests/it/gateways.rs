@@ -16,7 +16,7 @@ async fn register(cluster: &Cluster, service: Value) {
 
 /// Starts a cluster with `web` behind an ingress gateway and the non-mesh `redis` behind a
 /// terminating gateway.
-async fn edges() -> Cluster {
+async fn cluster_with_gateways() -> Cluster {
     let cluster = Cluster::with("").await;
     register(&cluster, json!({"Service": "redis", "Port": 6379})).await;
     register(&cluster, json!({"Service": "web", "Port": 80, "Connect": {"Native": true}})).await;
@@ -31,8 +31,8 @@ async fn edges() -> Cluster {
 
 #[tokio::test]
 async fn gateway_services_expand_wildcard() {
-    let cluster = edges().await;
-    let named = |rows: &Value| -> Vec<(String, bool)> {
+    let cluster = cluster_with_gateways().await;
+    let names = |rows: &Value| -> Vec<(String, bool)> {
         let rows = rows.as_array().unwrap().iter();
         rows.map(|row| {
             let name = row["Service"]["Name"].as_str().unwrap().to_owned();
@@ -40,22 +40,22 @@ async fn gateway_services_expand_wildcard() {
         })
         .collect()
     };
-    let behind = cluster.get("/v1/catalog/gateway-services/out").await.json();
-    assert_eq!(named(&behind), [("api".to_owned(), false), ("redis".to_owned(), true)]);
+    let terminating = cluster.get("/v1/catalog/gateway-services/out").await.json();
+    assert_eq!(names(&terminating), [("api".to_owned(), false), ("redis".to_owned(), true)]);
     assert_eq!(
-        (&behind[0]["SNI"], &behind[1]["CAFile"]),
+        (&terminating[0]["SNI"], &terminating[1]["CAFile"]),
         (&json!("api.example"), &json!("ca.crt"))
     );
-    assert_eq!(behind[0]["Gateway"], json!({"Name": "out"}));
-    let inside = cluster.get("/v1/catalog/gateway-services/in").await.json();
-    assert_eq!((&inside[0]["Port"], &inside[0]["Protocol"]), (&json!(8888), &json!("tcp")));
+    assert_eq!(terminating[0]["Gateway"], json!({"Name": "out"}));
+    let ingress = cluster.get("/v1/catalog/gateway-services/in").await.json();
+    assert_eq!((&ingress[0]["Port"], &ingress[0]["Protocol"]), (&json!(8888), &json!("tcp")));
     let nameless = cluster.get("/v1/catalog/gateway-services/").await;
     assert_eq!(nameless.error(), (400, "Missing gateway name"));
 }
 
 #[tokio::test]
 async fn ingress_lookup_returns_gateway_of_service() {
-    let cluster = edges().await;
+    let cluster = cluster_with_gateways().await;
     let found = cluster.get("/v1/health/ingress/web").await.json();
     assert_eq!(
         (found.as_array().unwrap().len(), &found[0]["Service"]["Service"]),
@@ -76,20 +76,20 @@ async fn ingress_lookup_returns_gateway_of_service() {
 
 #[tokio::test]
 async fn lists_intentions_of_gateway_services() {
-    let cluster = edges().await;
+    let cluster = cluster_with_gateways().await;
     for (name, source) in [("redis", "web"), ("web", "in"), ("*", "cron")] {
         let sources = json!([{"Name": source, "Action": "allow"}]);
         write(&cluster, json!({"Kind": "service-intentions", "Name": name, "Sources": sources}))
             .await;
     }
     let intentions = cluster.get("/v1/internal/ui/gateway-intentions/out").await.json();
-    let ends: Vec<(&Value, &Value)> = intentions
+    let pairs: Vec<(&Value, &Value)> = intentions
         .as_array()
         .unwrap()
         .iter()
         .map(|one| (&one["SourceName"], &one["DestinationName"]))
         .collect();
-    assert_eq!(ends, [(&json!("web"), &json!("redis")), (&json!("cron"), &json!("*"))]);
+    assert_eq!(pairs, [(&json!("web"), &json!("redis")), (&json!("cron"), &json!("*"))]);
 }
 
 #[tokio::test]

@@ -2,12 +2,12 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use product_tests::poll::PATIENCE;
+use product_tests::poll::WAIT_TIMEOUT;
 use serde_json::Value;
 use tokio::time::{Instant, interval};
 
 use crate::{
-    cluster::{Answer, Cluster},
+    cluster::{Cluster, TestResponse},
     mask,
     transcript::{Step, parse},
 };
@@ -24,7 +24,7 @@ const CHAPTERS: [(&str, &str); 8] = [
 ];
 
 /// Headers excluded from comparison: transport-dependent ones and our extensions.
-const UNCOMPARED: [&str; 11] = [
+const IGNORED_HEADERS: [&str; 11] = [
     "content-length",
     "date",
     // Not captured by the recorder.
@@ -43,12 +43,12 @@ const UNCOMPARED: [&str; 11] = [
 async fn walkthrough_matches_consul_recording() {
     let mut clusters = [Cluster::recorded("alpha").await, Cluster::recorded("beta").await];
     let [alpha, beta] = &mut clusters;
-    beta.knows(alpha);
+    beta.map_ports_of(alpha);
     let mut tokens: BTreeMap<String, String> = BTreeMap::new();
-    let mut wrong = Vec::new();
+    let mut mismatches = Vec::new();
     let mut steps = 0;
     // A shared deadline bounds the run time when many steps mismatch.
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     for (chapter, text) in CHAPTERS {
         for mut step in parse(text) {
             steps += 1;
@@ -56,55 +56,61 @@ async fn walkthrough_matches_consul_recording() {
                 step.body = step.body.replace(&format!("{{{name}}}"), token);
             }
             let cluster = &clusters[usize::from(step.cluster == "beta")];
-            let answer = carry_out(cluster, &step, deadline).await;
+            let response = run_step(cluster, &step, deadline).await;
             if let Some(name) = step.note.split("keep ").nth(1) {
-                let token = answer.json()["PeeringToken"].as_str().map(str::to_owned);
+                let token = response.json()["PeeringToken"].as_str().map(str::to_owned);
                 tokens.insert(name.to_owned(), token.expect("a token"));
             }
-            if let Some(difference) = difference(&step, &answer) {
-                wrong.push(format!("{chapter}: {} {}\n{difference}", step.method, step.path));
+            if let Some(difference) = difference(&step, &response) {
+                mismatches.push(format!("{chapter}: {} {}\n{difference}", step.method, step.path));
             }
         }
     }
-    assert!(wrong.is_empty(), "{} of {steps} steps differ:\n{}", wrong.len(), wrong.join("\n"));
+    assert!(
+        mismatches.is_empty(),
+        "{} of {steps} steps differ:\n{}",
+        mismatches.len(),
+        mismatches.join("\n")
+    );
     for cluster in &clusters {
         cluster.agent.shutdown().await;
     }
 }
 
 /// Sends a write once, or retries a read until it matches or the deadline passes.
-async fn carry_out(cluster: &Cluster, step: &Step, deadline: Instant) -> Answer {
-    let mut pace = interval(Duration::from_millis(25));
+async fn run_step(cluster: &Cluster, step: &Step, deadline: Instant) -> TestResponse {
+    let mut ticker = interval(Duration::from_millis(25));
     loop {
-        pace.tick().await;
-        let answer = cluster.call(&step.method, &step.path, step.body.trim_end()).await;
-        let done = step.method != "GET" || difference(step, &answer).is_none();
+        ticker.tick().await;
+        let response = cluster.call(&step.method, &step.path, step.body.trim_end()).await;
+        let done = step.method != "GET" || difference(step, &response).is_none();
         if done || Instant::now() > deadline {
-            return answer;
+            return response;
         }
     }
 }
 
 /// Describes the difference from the recording, if any.
-fn difference(step: &Step, answer: &Answer) -> Option<String> {
-    let (recorded, ours) = (recorded_headers(step), our_headers(answer));
-    if answer.status != step.status {
+fn difference(step: &Step, response: &TestResponse) -> Option<String> {
+    let (recorded, actual) = (recorded_headers(step), actual_headers(response));
+    if response.status != step.status {
         return Some(format!(
             "  status {} instead of {}: {}",
-            answer.status, step.status, answer.body
+            response.status, step.status, response.body
         ));
     }
-    if recorded != ours {
-        return Some(format!("  headers {ours:?}\n  instead of {recorded:?}"));
+    if recorded != actual {
+        return Some(format!("  headers {actual:?}\n  instead of {recorded:?}"));
     }
-    let recorded = step.answer.trim_end();
-    if let Some(beginning) = recorded.strip_suffix('…') {
-        let right = answer.body.starts_with(beginning) && !answer.body.is_empty();
-        return (!right).then(|| format!("  {:?} instead of {recorded:?}", answer.body));
+    let recorded = step.response_body.trim_end();
+    if let Some(prefix) = recorded.strip_suffix('…') {
+        let matches = response.body.starts_with(prefix) && !response.body.is_empty();
+        return (!matches).then(|| format!("  {:?} instead of {recorded:?}", response.body));
     }
     let sort_lists = step.path.starts_with("/v1/catalog/services");
-    let (recorded, ours) = (mask::body(recorded, sort_lists), mask::body(&answer.body, sort_lists));
-    (recorded != ours).then(|| first_difference("", &recorded, &ours))
+    let (recorded, actual) =
+        (mask::body(recorded, sort_lists), mask::body(&response.body, sort_lists));
+    (recorded != actual).then(|| first_difference("", &recorded, &actual))
 }
 
 fn recorded_headers(step: &Step) -> BTreeMap<String, String> {
@@ -112,8 +118,9 @@ fn recorded_headers(step: &Step) -> BTreeMap<String, String> {
     pairs.map(|(name, value)| header(&name.to_ascii_lowercase(), value)).collect()
 }
 
-fn our_headers(answer: &Answer) -> BTreeMap<String, String> {
-    let compared = answer.headers.iter().filter(|(name, _)| !UNCOMPARED.contains(&name.as_str()));
+fn actual_headers(response: &TestResponse) -> BTreeMap<String, String> {
+    let compared =
+        response.headers.iter().filter(|(name, _)| !IGNORED_HEADERS.contains(&name.as_str()));
     compared.map(|(name, value)| header(name, value)).collect()
 }
 
@@ -122,8 +129,8 @@ fn header(name: &str, value: &str) -> (String, String) {
     (name.to_owned(), value.to_owned())
 }
 
-fn first_difference(path: &str, recorded: &Value, ours: &Value) -> String {
-    match (recorded, ours) {
+fn first_difference(path: &str, recorded: &Value, actual: &Value) -> String {
+    match (recorded, actual) {
         (Value::Object(a), Value::Object(b)) => {
             for key in a.keys().chain(b.keys()) {
                 let (a, b) = (a.get(key), b.get(key));
@@ -142,5 +149,5 @@ fn first_difference(path: &str, recorded: &Value, ours: &Value) -> String {
         }
         _ => {}
     }
-    format!("  at {path}: {ours} instead of {recorded}")
+    format!("  at {path}: {actual} instead of {recorded}")
 }

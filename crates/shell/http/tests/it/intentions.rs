@@ -27,8 +27,8 @@ async fn exact_intention_crud() {
     assert_eq!(cluster.get(check).await.json(), json!({"Allowed": false}));
     cluster.put(EXACT, r#"{"Action": "allow", "SourceName": "web"}"#).await;
     assert_eq!(cluster.get(check).await.json(), json!({"Allowed": true}));
-    let differs = cluster.put(EXACT, r#"{"Action": "allow", "SourceName": "api"}"#).await;
-    assert_eq!(differs.status, 400, "{differs:?}");
+    let mismatched = cluster.put(EXACT, r#"{"Action": "allow", "SourceName": "api"}"#).await;
+    assert_eq!(mismatched.status, 400, "{mismatched:?}");
 
     for path in [EXACT, EXACT, other] {
         assert_eq!(cluster.call("DELETE", path, "").await.json(), json!(true));
@@ -69,11 +69,15 @@ async fn legacy_intention_crud_by_id() {
     let updated = cluster.get(&path).await.json();
     assert_eq!((&updated["SourceName"], &updated["Action"]), (&json!("ui"), &json!("deny")));
     assert_eq!((&updated["CreatedAt"], updated.get("Meta")), (&read["CreatedAt"], None));
-    assert_eq!(update(&path, "api", "db").await.status, 500, "an intention from api already exists");
+    assert_eq!(
+        update(&path, "api", "db").await.status,
+        500,
+        "an intention from api already exists"
+    );
     let moved = update(&path, "ui", "cache").await;
     assert!(moved.body.starts_with("Cannot modify Destination"), "{moved:?}");
-    let nobody = "/v1/connect/intentions/00000000-0000-0000-0000-000000000000";
-    let absent = update(nobody, "ui", "db").await;
+    let unknown_path = "/v1/connect/intentions/00000000-0000-0000-0000-000000000000";
+    let absent = update(unknown_path, "ui", "db").await;
     assert!(absent.body.starts_with("Cannot modify non-existent intention"), "{absent:?}");
 
     assert_eq!(cluster.call("DELETE", &path, "").await.json(), json!(true));

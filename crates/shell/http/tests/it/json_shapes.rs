@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
 
-async fn service_of(cluster: &Cluster, query: &Value, name: &str) -> (Value, Value) {
+async fn read_and_explain_service(cluster: &Cluster, query: &Value, name: &str) -> (Value, Value) {
     let id = cluster.call("POST", "/v1/query", &query.to_string()).await.json()["ID"].clone();
     let read = cluster.get(&format!("/v1/query/{}", id.as_str().unwrap())).await.json();
     let explained = cluster.get(&format!("/v1/query/{name}/explain")).await.json();
@@ -21,12 +21,12 @@ async fn prepared_query_distinguishes_empty_from_absent() {
         "NodeMeta": {}, "ServiceMeta": null, "Connect": false, "Peer": "",
     });
     let query = json!({"Name": "q", "Service": service});
-    assert_eq!(service_of(&cluster, &query, "q").await, (service.clone(), service));
+    assert_eq!(read_and_explain_service(&cluster, &query, "q").await, (service.clone(), service));
     let template = json!({
         "Name": "t", "Template": {"Type": "name_prefix_match", "RemoveEmptyTags": true},
         "Service": {"Service": "web", "Tags": ["${name.suffix}"]},
     });
-    assert_eq!(service_of(&cluster, &template, "t").await.1["Tags"], json!([]));
+    assert_eq!(read_and_explain_service(&cluster, &template, "t").await.1["Tags"], json!([]));
     cluster.agent.shutdown().await;
 }
 

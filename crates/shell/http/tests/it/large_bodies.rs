@@ -15,23 +15,23 @@ use hyper::body::{Body, Frame, SizeHint};
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
 
-use crate::{acl::Guarded, cluster::Cluster};
+use crate::{acl::AclCluster, cluster::Cluster};
 
 const TOKEN: &str = "5e11f00d-0000-4000-8000-00000000c0de";
 
 /// A body that declares a size, signals its first poll, and then waits for its content.
-struct Announced {
+struct DeferredBody {
     size: u64,
     on_read: Option<oneshot::Sender<()>>,
     content: Option<oneshot::Receiver<Bytes>>,
 }
 
-fn announced(size: u64) -> (Announced, oneshot::Receiver<()>, oneshot::Sender<Bytes>) {
+fn deferred_body(size: u64) -> (DeferredBody, oneshot::Receiver<()>, oneshot::Sender<Bytes>) {
     let ((on_read, read), (send, content)) = (oneshot::channel(), oneshot::channel());
-    (Announced { size, on_read: Some(on_read), content: Some(content) }, read, send)
+    (DeferredBody { size, on_read: Some(on_read), content: Some(content) }, read, send)
 }
 
-impl Body for Announced {
+impl Body for DeferredBody {
     type Data = Bytes;
     type Error = Infallible;
 
@@ -59,14 +59,14 @@ fn put<B>(path: &str, token: &str, body: B) -> Request<B> {
 
 /// Sends a body of this size. Returns the status and whether the body was polled.
 async fn attempt(cluster: &Cluster, path: &str, token: &str, size: u64) -> (u16, bool) {
-    let (body, read, send) = announced(size);
+    let (body, read, send) = deferred_body(size);
     drop(send);
-    let status = cluster.api.answer(put(path, token, body)).await.status();
+    let status = cluster.api.respond(put(path, token, body)).await.status();
     (status.as_u16(), read.await.is_ok())
 }
 
 /// Starts a default-deny agent that accepts values of 32 MiB.
-async fn guarded() -> Cluster {
+async fn acl_cluster() -> Cluster {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("agent.json");
     let config = json!({
@@ -74,15 +74,15 @@ async fn guarded() -> Cluster {
         "limits": {"kv_max_value_size": 32 << 20},
     });
     std::fs::write(&file, config.to_string()).unwrap();
-    let cluster = Cluster::of_file(&file).await;
-    let own = format!("/v1/acl/token/self?token={TOKEN}");
-    cluster.eventually(&own, |answer| answer.status == 200).await;
+    let cluster = Cluster::from_file(&file).await;
+    let self_path = format!("/v1/acl/token/self?token={TOKEN}");
+    cluster.eventually(&self_path, |response| response.status == 200).await;
     cluster
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn does_not_read_snapshot_or_value_without_permission() {
-    let cluster = guarded().await;
+    let cluster = acl_cluster().await;
     assert_eq!(attempt(&cluster, "/v1/snapshot", "", 100 << 20).await, (403, false));
     assert_eq!(attempt(&cluster, "/v1/kv/a", "", 32 << 20).await, (403, false));
     assert_eq!(attempt(&cluster, "/v1/kv/a", TOKEN, 32 << 20).await, (200, true));
@@ -97,11 +97,11 @@ async fn does_not_read_snapshot_or_value_without_permission() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn limits_large_bodies_per_client() {
-    let cluster = guarded().await;
+    let cluster = acl_cluster().await;
     let mut stalled = Vec::new();
     for _ in 0..8 {
-        let (body, read, send) = announced(32 << 20);
-        let request = tokio::spawn(cluster.api.answer(put("/v1/txn", "", body)));
+        let (body, read, send) = deferred_body(32 << 20);
+        let request = tokio::spawn(cluster.api.respond(put("/v1/txn", "", body)));
         read.await.unwrap();
         stalled.push((request, send));
     }
@@ -118,22 +118,22 @@ async fn limits_large_bodies_per_client() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rejects_restore_if_token_is_deleted_during_upload() {
-    let guarded = Guarded::start().await;
+    let acl_cluster = AclCluster::start().await;
     let policies = json!({"Policies": [{"Name": "global-management"}]});
-    let token = guarded.put("/v1/acl/token", policies).await;
+    let token = acl_cluster.put("/v1/acl/token", policies).await;
     let [accessor, secret] = ["AccessorID", "SecretID"].map(|id| token[id].as_str().unwrap());
-    let api = &guarded.cluster.api;
+    let api = &acl_cluster.cluster.api;
     let save = Request::get("/v1/snapshot").header("x-consul-token", secret);
-    let saved = api.answer(save.body(Full::default()).unwrap()).await;
+    let saved = api.respond(save.body(Full::default()).unwrap()).await;
     let archive = saved.into_body().collect().await.unwrap().to_bytes();
 
-    let (body, read, send) = announced(archive.len() as u64);
-    let restore = tokio::spawn(api.answer(put("/v1/snapshot", secret, body)));
+    let (body, read, send) = deferred_body(archive.len() as u64);
+    let restore = tokio::spawn(api.respond(put("/v1/snapshot", secret, body)));
     read.await.unwrap();
     let path = format!("/v1/acl/token/{accessor}");
-    assert_eq!(guarded.call("DELETE", &path, Value::Null).await.status, 200);
+    assert_eq!(acl_cluster.call("DELETE", &path, Value::Null).await.status, 200);
     send.send(archive).unwrap();
     assert_eq!(restore.await.unwrap().status(), 403);
-    assert_ne!(guarded.get(&path).await.status, 200);
-    guarded.cluster.agent.shutdown().await;
+    assert_ne!(acl_cluster.get(&path).await.status, 200);
+    acl_cluster.cluster.agent.shutdown().await;
 }

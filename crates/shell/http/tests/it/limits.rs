@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::cluster::Cluster;
 
 /// A rate at which a bucket holds one token, and does not refill during a test.
-const ONCE: f64 = 0.000_01;
+const ONE_SHOT_RATE: f64 = 0.000_01;
 
 fn limits(mode: &str, read_rate: f64, write_rate: f64) -> String {
     let limits = json!({"mode": mode, "read_rate": read_rate, "write_rate": write_rate});
@@ -17,13 +17,16 @@ fn limits(mode: &str, read_rate: f64, write_rate: f64) -> String {
 
 fn exceeded(cluster: &Cluster) -> Vec<String> {
     let (_, readings) = cluster.agent.metrics().read();
-    let ours = readings.iter().filter(|reading| reading.series.name == "rpc.rate_limit.exceeded");
-    ours.map(|reading| {
-        let labels = reading.series.shown_labels().into_iter();
-        let labels: Vec<String> = labels.map(|(name, value)| format!("{name}={value}")).collect();
-        format!("{} {}", labels.join(","), reading.total.count())
-    })
-    .collect()
+    let matching =
+        readings.iter().filter(|reading| reading.series.name == "rpc.rate_limit.exceeded");
+    matching
+        .map(|reading| {
+            let labels = reading.series.display_labels().into_iter();
+            let labels: Vec<String> =
+                labels.map(|(name, value)| format!("{name}={value}")).collect();
+            format!("{} {}", labels.join(","), reading.total.count())
+        })
+        .collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -31,7 +34,7 @@ async fn request_limits_are_enforced_counted_and_reloaded() {
     let scratch = Scratch::new("request-limits").unwrap();
     let file = scratch.path("limits.json");
     fs::write(&file, limits("disabled", 0.0, 0.0)).unwrap();
-    let cluster = Cluster::of_file(&file).await;
+    let cluster = Cluster::from_file(&file).await;
     let reload = async |settings: String| {
         fs::write(&file, settings).unwrap();
         cluster.put("/v1/agent/reload", "").await
@@ -39,7 +42,7 @@ async fn request_limits_are_enforced_counted_and_reloaded() {
     let txn = |verb: &str| json!([{"KV": {"Verb": verb, "Key": "a"}}]).to_string();
     assert_eq!(cluster.put("/v1/kv/a", "0").await.status, 200);
 
-    assert_eq!(reload(limits("enforcing", -1.0, ONCE)).await.status, 200);
+    assert_eq!(reload(limits("enforcing", -1.0, ONE_SHOT_RATE)).await.status, 200);
     assert_eq!(cluster.put("/v1/kv/a", "1").await.status, 200);
     let write = cluster.put("/v1/kv/a", "2").await;
     assert!(write.status == 503 && write.body.starts_with("rate limit exceeded for"), "{write:?}");
@@ -47,7 +50,7 @@ async fn request_limits_are_enforced_counted_and_reloaded() {
     assert_eq!(cluster.put("/v1/txn", &txn("get")).await.status, 200);
     assert_eq!(cluster.get("/v1/kv/a?raw").await.body, "1");
 
-    reload(limits("enforcing", 0.0, ONCE)).await;
+    reload(limits("enforcing", 0.0, ONE_SHOT_RATE)).await;
     assert_eq!(cluster.put("/v1/kv/a", "2").await.status, 503, "a reload refills no bucket");
     let read = cluster.get("/v1/kv/a").await;
     assert!(read.status == 429 && read.body.starts_with("rate limit exceeded, try"), "{read:?}");
@@ -55,11 +58,11 @@ async fn request_limits_are_enforced_counted_and_reloaded() {
     for exempt in ["/v1/status/leader", "/v1/operator/raft/configuration", "/v1/agent/services"] {
         assert_eq!(cluster.get(exempt).await.status, 200, "{exempt}");
     }
-    let shown = cluster.get("/v1/agent/self").await.json()["DebugConfig"].take();
-    assert_eq!(shown["RequestLimitsMode"], 2);
-    assert_eq!(shown["RequestLimitsWriteRate"].as_f64(), Some(ONCE));
+    let debug_config = cluster.get("/v1/agent/self").await.json()["DebugConfig"].take();
+    assert_eq!(debug_config["RequestLimitsMode"], 2);
+    assert_eq!(debug_config["RequestLimitsWriteRate"].as_f64(), Some(ONE_SHOT_RATE));
 
-    reload(limits("permissive", 0.0, ONCE)).await;
+    reload(limits("permissive", 0.0, ONE_SHOT_RATE)).await;
     assert_eq!(cluster.put("/v1/kv/a", "3").await.status, 200);
     assert_eq!(
         exceeded(&cluster),
@@ -81,7 +84,7 @@ async fn dns_query_counts_as_one_read_and_servfails_over_limit() {
     const NO_ERROR: u8 = 0;
     const SERVFAIL: u8 = 2;
     let scratch = Scratch::new("dns-limits").unwrap();
-    let (file, port) = (scratch.path("limits.json"), product_tests::ports::one());
+    let (file, port) = (scratch.path("limits.json"), product_tests::ports::free_port());
     fs::write(&file, "{}").unwrap();
     let ports = format!("ports {{ http = -1 grpc = -1 grpc_tls = -1 dns = {port} }}");
     let args = ["-dev", "-bind=127.0.0.1", "-hcl", &ports, "-config-file", file.to_str().unwrap()];
@@ -91,8 +94,8 @@ async fn dns_query_counts_as_one_read_and_servfails_over_limit() {
     let question = b"\0\x01\0\0\0\x01\0\0\0\0\0\0\x06consul\x07service\x06consul\0\0\x21\0\x01";
     let code = || over_udp(port, question).unwrap()[3] & 0xf;
     let is_registered = || (code() == NO_ERROR).then_some(()).ok_or("not registered");
-    product_tests::poll::until(product_tests::poll::PATIENCE, is_registered).unwrap();
-    fs::write(&file, limits("enforcing", ONCE, -1.0)).unwrap();
+    product_tests::poll::until(product_tests::poll::WAIT_TIMEOUT, is_registered).unwrap();
+    fs::write(&file, limits("enforcing", ONE_SHOT_RATE, -1.0)).unwrap();
     agent.reload().await.unwrap();
     assert_eq!([code(), code()], [NO_ERROR, SERVFAIL]);
     agent.shutdown().await;

@@ -5,19 +5,19 @@ use serde_json::{Map, Value};
 /// Placeholder for a masked string.
 const MASKED: &str = "*";
 /// Keys whose values are indexes.
-const INDEXES: [&str; 4] = ["CreateIndex", "ModifyIndex", "LastIndex", "Index"];
+const INDEX_KEYS: [&str; 4] = ["CreateIndex", "ModifyIndex", "LastIndex", "Index"];
 /// Keys whose values are time-dependent or random.
-const MOMENTS: [&str; 5] =
+const VOLATILE_KEYS: [&str; 5] =
     ["LastHeartbeat", "LastReceive", "LastSend", "PeeringToken", "SerialNumber"];
 /// Keys dropped before comparison: Consul hashes its own Go structs, and virtual IPs are not
 /// compared.
-const LEFT_OUT: [&str; 2] = ["Hash", "consul-virtual"];
+const IGNORED_KEYS: [&str; 2] = ["Hash", "consul-virtual"];
 
 /// Normalizes a body for comparison. JSON is fully masked; in plain text, only UUIDs are.
 pub(crate) fn body(text: &str, sort_lists: bool) -> Value {
     match serde_json::from_str(text) {
         Ok(json) => value(json, sort_lists),
-        Err(_) => Value::from(identifiers(text.trim_end())),
+        Err(_) => Value::from(mask_uuids(text.trim_end())),
     }
 }
 
@@ -40,16 +40,16 @@ fn value(json: Value, sort_lists: bool) -> Value {
 /// Masks an object; its keys are sorted.
 fn object(map: Map<String, Value>, sort_lists: bool) -> Map<String, Value> {
     // A proxy's port check first runs at a random time, so its output varies.
-    let runs =
+    let is_proxy_check =
         map.get("CheckID").and_then(Value::as_str).is_some_and(|id| id.ends_with("-proxy:1"));
     let mut pairs: Vec<(String, Value)> = map
         .into_iter()
-        .filter(|(key, _)| !LEFT_OUT.contains(&key.as_str()))
+        .filter(|(key, _)| !IGNORED_KEYS.contains(&key.as_str()))
         .map(|(key, json)| {
             let masked = match key.as_str() {
-                key if INDEXES.contains(&key) => Value::from(0),
-                key if MOMENTS.contains(&key) => Value::Null,
-                "Output" if runs => Value::from(MASKED),
+                key if INDEX_KEYS.contains(&key) => Value::from(0),
+                key if VOLATILE_KEYS.contains(&key) => Value::Null,
+                "Output" if is_proxy_check => Value::from(MASKED),
                 _ => value(json, sort_lists),
             };
             (key, masked)
@@ -68,12 +68,12 @@ fn masked(text: &str) -> String {
     } else if text.starts_with("1.22.0") {
         "1.22.0".to_owned()
     } else {
-        identifiers(text)
+        mask_uuids(text)
     }
 }
 
 /// Replaces every UUID with `*`.
-fn identifiers(text: &str) -> String {
+fn mask_uuids(text: &str) -> String {
     let mut rest = text;
     let mut result = String::new();
     while let Some(c) = rest.chars().next() {

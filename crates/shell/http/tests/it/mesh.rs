@@ -49,12 +49,12 @@ async fn plan_tracks_registration_and_intentions() {
     }}});
     assert_eq!(cluster.put("/v1/agent/service/register", &web.to_string()).await.status, 200);
     let plan = cluster.get(path).await;
-    let told = plan.json();
+    let plan_json = plan.json();
     assert_eq!(
-        (&told["Service"], &told["Inbound"]["Listen"]["Port"]),
+        (&plan_json["Service"], &plan_json["Inbound"]["Listen"]["Port"]),
         (&json!("web"), &json!(21500))
     );
-    assert_eq!(told["Upstreams"][0]["Obstacle"], "NoInstance");
+    assert_eq!(plan_json["Upstreams"][0]["Obstacle"], "NoInstance");
 
     let exact = "/v1/connect/intentions/exact?source=api&destination=web";
     let blocked = async |from: u64| {
@@ -78,10 +78,10 @@ async fn plan_tracks_registration_and_intentions() {
         "ApplicationTimeout": next["Inbound"]["ApplicationTimeout"],
         "HandshakeTimeout": next["Inbound"]["HandshakeTimeout"], "Upstreams": [],
     });
-    let described = cluster.call("POST", "/v1/agent/connect/plan", &sidecar.to_string()).await;
-    assert_eq!((described.status, &described.json()["Inbound"]), (200, &Value::Null));
+    let posted = cluster.call("POST", "/v1/agent/connect/plan", &sidecar.to_string()).await;
+    assert_eq!((posted.status, &posted.json()["Inbound"]), (200, &Value::Null));
     sidecar["Service"] = json!(1);
-    let refused = cluster.call("POST", "/v1/agent/connect/plan", &sidecar.to_string()).await;
-    assert_eq!(refused.status, 400, "{refused:?}");
+    let rejected = cluster.call("POST", "/v1/agent/connect/plan", &sidecar.to_string()).await;
+    assert_eq!(rejected.status, 400, "{rejected:?}");
     tokio::time::timeout(Duration::from_secs(60), cluster.agent.shutdown()).await.unwrap();
 }

@@ -37,7 +37,7 @@ async fn emitted(cluster: &Cluster) -> BTreeSet<&'static str> {
             Kind::Counter => MetricType::Counter,
             Kind::Sample => MetricType::Timer,
         };
-        (format!(".{}", reading.series.name), kind, reading.series.shown_labels())
+        (format!(".{}", reading.series.name), kind, reading.series.display_labels())
     });
     let gauges = cluster.agent.gauges().await.into_iter();
     let gauges = gauges.map(|gauge| (gauge.name, MetricType::Gauge, gauge.labels));

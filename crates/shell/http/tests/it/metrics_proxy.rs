@@ -16,8 +16,8 @@ const PROXY: &str = "/v1/internal/ui/metrics-proxy";
 async fn backend(tasks: &mut JoinSet<()>) -> (u16, Arc<Mutex<Vec<String>>>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
-    let seen = Arc::new(Mutex::new(Vec::new()));
-    let noted = seen.clone();
+    let requests = Arc::new(Mutex::new(Vec::new()));
+    let recorded = requests.clone();
     tasks.spawn(async move {
         while let Ok((mut stream, _)) = listener.accept().await {
             let mut request = Vec::new();
@@ -25,40 +25,40 @@ async fn backend(tasks: &mut JoinSet<()>) -> (u16, Arc<Mutex<Vec<String>>>) {
                 let Ok(byte) = stream.read_u8().await else { break };
                 request.push(byte);
             }
-            noted.lock().unwrap().push(String::from_utf8(request).unwrap());
-            let answer = "HTTP/1.1 200 OK\r\ncontent-length: 2\r\nx-own: 1\r\n\r\n{}";
-            let _ = stream.write_all(answer.as_bytes()).await;
+            recorded.lock().unwrap().push(String::from_utf8(request).unwrap());
+            let response = "HTTP/1.1 200 OK\r\ncontent-length: 2\r\nx-own: 1\r\n\r\n{}";
+            let _ = stream.write_all(response.as_bytes()).await;
         }
     });
-    (port, seen)
+    (port, requests)
 }
 
 #[tokio::test]
 async fn proxies_only_allowed_paths_to_configured_backend() {
     let mut tasks = JoinSet::new();
-    let (port, seen) = backend(&mut tasks).await;
+    let (port, requests) = backend(&mut tasks).await;
     let cluster = Cluster::with(&format!(
         "ui_config {{ enabled = true metrics_provider = \"prometheus\" metrics_proxy {{
             base_url = \"http://127.0.0.1:{port}\"
             add_headers = [{{ name = \"authorization\" value = \"Bearer backend\" }}] }} }}"
     ))
     .await;
-    let asked = cluster.get(&format!("{PROXY}/api/v1/query?query=up%7B%7D&token=mine")).await;
-    assert_eq!((asked.status, &*asked.body, &*asked.headers["x-own"]), (200, "{}", "1"));
-    let request = seen.lock().unwrap().pop().unwrap();
+    let proxied = cluster.get(&format!("{PROXY}/api/v1/query?query=up%7B%7D&token=mine")).await;
+    assert_eq!((proxied.status, &*proxied.body, &*proxied.headers["x-own"]), (200, "{}", "1"));
+    let request = requests.lock().unwrap().pop().unwrap();
     assert!(request.starts_with("GET /api/v1/query?query=up%7B%7D HTTP/1.1\r\n"), "{request}");
     assert!(request.contains("authorization: Bearer backend\r\n"), "{request}");
     for (path, status) in [("/api/v1/admin", 403), ("/api/v1/query%2F..%2Fadmin", 400)] {
         assert_eq!(cluster.get(&format!("{PROXY}{path}")).await.status, status, "{path}");
     }
-    assert!(seen.lock().unwrap().is_empty());
+    assert!(requests.lock().unwrap().is_empty());
 }
 
 #[tokio::test]
 async fn returns_404_when_proxy_or_ui_is_disabled() {
     let cluster = Cluster::with("").await;
-    let off = cluster.get(&format!("{PROXY}/x")).await;
-    assert_eq!(off.error(), (404, "Metrics proxy is not enabled"));
+    let disabled = cluster.get(&format!("{PROXY}/x")).await;
+    assert_eq!(disabled.error(), (404, "Metrics proxy is not enabled"));
     let cluster = Cluster::with("ui_config { enabled = false }").await;
     assert_eq!(cluster.get(&format!("{PROXY}/x")).await.error(), (404, "UI is not enabled"));
 }

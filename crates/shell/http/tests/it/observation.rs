@@ -26,8 +26,8 @@ async fn metrics_count_requests_commands_and_rows() {
     let is_put = |row: &Value| row["Labels"] == json!({"method": "PUT", "path": "v1_kv_"});
     // Samples are reported until the next 10-second interval ends.
     let path = "/v1/agent/metrics";
-    let metrics = cluster.eventually(path, |answer| {
-        named(&answer.json(), "Samples", "consul.api.http").iter().any(is_put)
+    let metrics = cluster.eventually(path, |response| {
+        named(&response.json(), "Samples", "consul.api.http").iter().any(is_put)
     });
     let metrics = metrics.await.json();
     for (list, name) in [
@@ -49,9 +49,9 @@ async fn metrics_count_requests_commands_and_rows() {
     cluster.agent.shutdown().await;
 
     let cluster = Cluster::with("telemetry { prefix_filter = [\"-consul.api\"] }").await;
-    let answer = cluster.get("/v1/agent/metrics?format=prometheus").await;
-    assert_eq!((answer.status, &*answer.body), (200, ""));
-    let reason = &answer.headers["x-consul-reason"];
+    let response = cluster.get("/v1/agent/metrics?format=prometheus").await;
+    assert_eq!((response.status, &*response.body), (200, ""));
+    let reason = &response.headers["x-consul-reason"];
     assert!(reason.starts_with("Prometheus is not enabled since its retention time"), "{reason}");
     let metrics = cluster.get(path).await;
     assert!(!metrics.body.contains("consul.api.http"), "{metrics:?}");
@@ -66,22 +66,22 @@ async fn metrics_report_unhealthy_peering() {
     let (alpha, beta) = peered().await;
     let gauge = |metrics: &Value, name: &str| {
         let all = metrics["Gauges"].as_array().unwrap().iter();
-        let ending = format!(".peering.{name}");
-        let mut found = all.filter(|gauge| gauge["Name"].as_str().unwrap().ends_with(&ending));
+        let suffix = format!(".peering.{name}");
+        let mut found = all.filter(|gauge| gauge["Name"].as_str().unwrap().ends_with(&suffix));
         let gauge = found.next().cloned().unwrap_or_default();
         assert_eq!(found.next(), None);
         gauge
     };
     let path = "/v1/agent/metrics";
-    let well = |metrics: &Value| gauge(metrics, "healthy")["Value"] == 1;
-    let metrics = beta.eventually(path, |answer| well(&answer.json())).await.json();
+    let is_healthy = |metrics: &Value| gauge(metrics, "healthy")["Value"] == 1;
+    let metrics = beta.eventually(path, |response| is_healthy(&response.json())).await.json();
     let labels = &gauge(&metrics, "healthy")["Labels"];
     assert_eq!(labels["peer_name"], "east");
     assert!(labels["peer_id"].as_str().is_some_and(|id| id.len() == 36), "{labels}");
     assert_eq!(gauge(&metrics, "imported_services")["Value"], 1);
     assert_eq!(gauge(&metrics, "exported_services")["Value"], 0);
     alpha.agent.shutdown().await;
-    beta.eventually(path, |answer| gauge(&answer.json(), "healthy")["Value"] == 0).await;
+    beta.eventually(path, |response| gauge(&response.json(), "healthy")["Value"] == 0).await;
     beta.agent.shutdown().await;
 }
 
@@ -89,31 +89,32 @@ async fn metrics_report_unhealthy_peering() {
 async fn monitor_streams_log_until_shutdown() {
     let cluster = Cluster::with("").await;
     let feed = LogFeed::default();
-    cluster.agent.publishes_log_to(feed.clone());
+    cluster.agent.set_log_feed(feed.clone());
     assert_eq!(
         cluster.get("/v1/agent/monitor?loglevel=loud").await.error(),
         (400, "Unknown log level: loud")
     );
     let request = Request::get("/v1/agent/monitor?loglevel=warn");
-    let mut answer = cluster.api.answer(request.body(Full::default()).unwrap()).await;
+    let mut response = cluster.api.respond(request.body(Full::default()).unwrap()).await;
     for (level, message) in [(Level::INFO, "detail"), (Level::WARN, "trouble")] {
-        let (at, module, message) = (SystemTime::now(), "a.b".to_owned(), message.to_owned());
-        feed.publish(Line { at, level, module, message, fields: Vec::new() });
+        let (timestamp, module, message) =
+            (SystemTime::now(), "a.b".to_owned(), message.to_owned());
+        feed.publish(Line { timestamp, level, module, message, fields: Vec::new() });
     }
-    let frame = answer.body_mut().frame().await.unwrap().unwrap().into_data().unwrap();
+    let frame = response.body_mut().frame().await.unwrap().unwrap().into_data().unwrap();
     let line = String::from_utf8(frame.to_vec()).unwrap();
     assert!(line.ends_with(" [WARN]  a.b: trouble\n"), "{line}");
     cluster.agent.shutdown().await;
-    assert!(answer.body_mut().frame().await.is_none(), "the stream ends with the agent");
+    assert!(response.body_mut().frame().await.is_none(), "the stream ends with the agent");
 }
 
 /// Builds a CA configuration with an operator-supplied root.
-fn own_root(without_cross_signing: Option<bool>) -> String {
+fn custom_root_config(without_cross_signing: Option<bool>) -> String {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap().as_secs();
-    let own = pki::new_root("elsewhere", &CaSettings::default(), now).unwrap();
+    let custom = pki::new_root("elsewhere", &CaSettings::default(), now).unwrap();
     json!({
         "Provider": "consul", "ForceWithoutCrossSigning": without_cross_signing,
-        "Config": {"PrivateKey": own.private_key.expose(), "RootCert": own.root.root_cert},
+        "Config": {"PrivateKey": custom.private_key.expose(), "RootCert": custom.root.root_cert},
     })
     .to_string()
 }
@@ -121,25 +122,25 @@ fn own_root(without_cross_signing: Option<bool>) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn reads_and_updates_ca_configuration() {
     let cluster = Cluster::with("").await;
-    let answer = cluster.get("/v1/connect/ca/configuration").await;
-    assert!(!answer.headers.contains_key("x-consul-index"), "{answer:?}");
-    let json = answer.json();
+    let response = cluster.get("/v1/connect/ca/configuration").await;
+    assert!(!response.headers.contains_key("x-consul-index"), "{response:?}");
+    let json = response.json();
     assert_eq!((&json["Provider"], &json["State"]), (&"consul".into(), &Value::Null));
     assert!(json["CreateIndex"].as_u64().unwrap() > 0, "{json}");
     let roots = async || cluster.get("/v1/connect/ca/roots").await.json();
     let first = roots().await;
 
     let set = async |body: &str| cluster.put("/v1/connect/ca/configuration", body).await;
-    let read = answer.json()["ModifyIndex"].as_u64().unwrap();
+    let read = response.json()["ModifyIndex"].as_u64().unwrap();
     // The configuration round-trips. Only a change of key settings rotates the root.
-    assert_eq!(set(&answer.body).await.status, 200);
+    assert_eq!(set(&response.body).await.status, 200);
     // Spelling out a default is also a no-op that leaves the index unchanged.
-    let mut named = answer.json();
+    let mut named = response.json();
     named["Config"]["PrivateKeyBits"] = 256.into();
     assert_eq!(set(&named.to_string()).await.status, 200);
-    assert_eq!(cluster.get("/v1/connect/ca/configuration").await.body, answer.body);
-    let own = r#"{"Provider": "consul", "Config": {"test_state": {"a": "b"}}}"#;
-    assert_eq!(set(own).await.status, 200);
+    assert_eq!(cluster.get("/v1/connect/ca/configuration").await.body, response.body);
+    let custom = r#"{"Provider": "consul", "Config": {"test_state": {"a": "b"}}}"#;
+    assert_eq!(set(custom).await.status, 200);
     let state = cluster.get("/v1/connect/ca/configuration").await.json()["State"].clone();
     assert_eq!(state, json!({"a": "b"}));
     let leaf = r#"{"Provider": "consul", "Config": {"LeafCertTTL": "2h"}}"#;
@@ -156,18 +157,21 @@ async fn reads_and_updates_ca_configuration() {
 
     let nothing_to_keep = r#"{"Provider": "consul", "Config": {"PrivateKey": "(kept)"}}"#;
     assert!(set(nothing_to_keep).await.body.ends_with("but the CA has no key of yours to keep"));
-    let own = set(&own_root(None)).await;
-    assert_eq!(own.status, 200, "{own:?}");
+    let custom = set(&custom_root_config(None)).await;
+    assert_eq!(custom.status, 200, "{custom:?}");
     let third = roots().await;
     assert_eq!(third["Roots"].as_array().map(Vec::len), Some(3));
     // The second root cross-signed the third, and the first cross-signed the second.
     assert_eq!(third["Roots"][2]["IntermediateCerts"].as_array().map(Vec::len), Some(2));
-    let shown = cluster.get("/v1/connect/ca/configuration").await;
-    assert!(shown.body.contains("(kept)") && !shown.body.contains("PRIVATE KEY"), "{shown:?}");
-    assert_eq!((set(&shown.body).await.status, roots().await), (200, third.clone()));
-    let repeated = shown.body.replace("\"ModifyIndex\": ", "\"ModifyIndex\": 9");
+    let redacted = cluster.get("/v1/connect/ca/configuration").await;
+    assert!(
+        redacted.body.contains("(kept)") && !redacted.body.contains("PRIVATE KEY"),
+        "{redacted:?}"
+    );
+    assert_eq!((set(&redacted.body).await.status, roots().await), (200, third.clone()));
+    let repeated = redacted.body.replace("\"ModifyIndex\": ", "\"ModifyIndex\": 9");
     assert_eq!(set(&repeated).await.status, 200, "nothing would change");
-    assert_eq!(set(&own_root(Some(true))).await.status, 200);
+    assert_eq!(set(&custom_root_config(Some(true))).await.status, 200);
     let second = roots().await;
     assert_eq!(second["Roots"][3]["IntermediateCerts"], Value::Null);
 
@@ -192,20 +196,20 @@ async fn reads_and_updates_ca_configuration() {
             "the CA's private key cannot be read",
         ),
     ] {
-        let refused = set(body).await;
-        assert!(refused.status == status && refused.body.starts_with(expected), "{refused:?}");
+        let rejected = set(body).await;
+        assert!(rejected.status == status && rejected.body.starts_with(expected), "{rejected:?}");
     }
     assert_eq!(roots().await, second);
     let register = r#"{"Node": "n", "Address": "10.0.0.1", "ID": "no-uuid"}"#;
-    let refused = cluster.put("/v1/catalog/register", register).await;
-    assert_eq!(refused.error(), (500, "Bad node ID: uuid string is wrong length"));
+    let rejected = cluster.put("/v1/catalog/register", register).await;
+    assert_eq!(rejected.error(), (500, "Bad node ID: uuid string is wrong length"));
     cluster.agent.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn usage_counts_instances_by_mesh_kind() {
     let cluster = Cluster::with("").await;
-    for (id, service, more) in [
+    for (id, service, extra_fields) in [
         ("redis1", "redis", "{}"),
         ("redis2", "redis", "{}"),
         (
@@ -215,20 +219,23 @@ async fn usage_counts_instances_by_mesh_kind() {
         ),
         ("web1", "web", r#"{"Port": 1, "Connect": {"Native": true}}"#),
     ] {
-        let mut row: Value = serde_json::from_str(more).unwrap();
+        let mut row: Value = serde_json::from_str(extra_fields).unwrap();
         (row["ID"], row["Service"]) = (id.into(), service.into());
         let body = serde_json::json!({"Node": "n", "Address": "10.0.0.1", "Service": row});
         let written = cluster.put("/v1/catalog/register", &body.to_string()).await;
         assert_eq!(written.status, 200, "{written:?}");
     }
-    let answer = cluster.get("/v1/operator/usage").await;
-    let usage = &answer.json()["Usage"]["dc1"];
+    let response = cluster.get("/v1/operator/usage").await;
+    let usage = &response.json()["Usage"]["dc1"];
     // The server counts as a service but is not billable.
     assert_eq!((&usage["Services"], &usage["ServiceInstances"]), (&4.into(), &5.into()));
     assert_eq!((&usage["BillableServiceInstances"], &usage["Nodes"]), (&3.into(), &2.into()));
-    let of_mesh = &usage["ConnectServiceInstances"];
-    assert_eq!((&of_mesh["connect-proxy"], &of_mesh["connect-native"]), (&1.into(), &1.into()));
-    assert_eq!(of_mesh["mesh-gateway"], 0);
-    assert_eq!(answer.json()["Index"], answer.index());
+    let mesh_counts = &usage["ConnectServiceInstances"];
+    assert_eq!(
+        (&mesh_counts["connect-proxy"], &mesh_counts["connect-native"]),
+        (&1.into(), &1.into())
+    );
+    assert_eq!(mesh_counts["mesh-gateway"], 0);
+    assert_eq!(response.json()["Index"], response.index());
     cluster.agent.shutdown().await;
 }

@@ -10,7 +10,7 @@ const CONFIGURATION: &str = "/v1/operator/autopilot/configuration";
 async fn autopilot_config_starts_from_agent_config_and_supports_cas() {
     let cluster =
         Cluster::with("autopilot { min_quorum = 3 last_contact_threshold = \"1s\" }").await;
-    let first = cluster.eventually(CONFIGURATION, |answer| answer.status == 200).await.json();
+    let first = cluster.eventually(CONFIGURATION, |response| response.status == 200).await.json();
     assert_eq!((&first["MinQuorum"], &first["LastContactThreshold"]), (&3.into(), &"1s".into()));
     assert_eq!(first["CleanupDeadServers"], true);
     let index = first["ModifyIndex"].as_u64().unwrap();
@@ -34,8 +34,8 @@ async fn autopilot_config_starts_from_agent_config_and_supports_cas() {
         ),
         (CONFIGURATION.to_owned(), r#"{"MinQorum": 1}"#, "Error parsing autopilot config: "),
     ] {
-        let refused = cluster.put(&path, body).await;
-        assert!(refused.status == 400 && refused.body.starts_with(text), "{refused:?}");
+        let rejected = cluster.put(&path, body).await;
+        assert!(rejected.status == 400 && rejected.body.starts_with(text), "{rejected:?}");
     }
     assert_eq!(cluster.get(CONFIGURATION).await.json(), second);
     cluster.agent.shutdown().await;
@@ -65,8 +65,11 @@ async fn single_server_is_healthy_and_cannot_be_removed() {
         ("POST", format!("transfer-leader?id={id}"), 500, "cannot transfer leadership to itself"),
         ("POST", "transfer-leader?id=x".to_owned(), 500, "Could not find address for server id x"),
     ] {
-        let refused = cluster.call(method, &format!("{raft}/{path}"), "").await;
-        assert!(refused.status == status && refused.body.starts_with(text), "{path}: {refused:?}");
+        let rejected = cluster.call(method, &format!("{raft}/{path}"), "").await;
+        assert!(
+            rejected.status == status && rejected.body.starts_with(text),
+            "{path}: {rejected:?}"
+        );
     }
     cluster.agent.shutdown().await;
 }
@@ -81,13 +84,13 @@ async fn keyring_operations_apply_to_lan_and_wan() {
         cluster.call(method, PATH, &json!({"Key": key}).to_string()).await
     };
     assert_eq!(change("POST", NEW).await.error(), (200, ""));
-    let refused = change("DELETE", OLD).await;
+    let rejected = change("DELETE", OLD).await;
     let primary = "Removing the primary key is not allowed";
     let expected = format!(
         "4 errors occurred:\n\t* WAN error: 1/1 nodes reported failure\n\t* s1.dc1: {primary}\n\
          \t* dc1 (LAN) error: 1/1 nodes reported failure\n\t* s1: {primary}\n\n"
     );
-    assert_eq!(refused.error(), (500, &*expected));
+    assert_eq!(rejected.error(), (500, &*expected));
     assert_eq!(change("PUT", NEW).await.status, 200);
     let listed = cluster.get(PATH).await.json();
     let pool = |wan: bool| {
@@ -116,7 +119,7 @@ async fn keyring_operations_apply_to_lan_and_wan() {
 #[tokio::test(flavor = "multi_thread")]
 async fn restore_applies_autopilot_config_from_consul_snapshot() {
     let cluster = Cluster::with("autopilot { min_quorum = 3 }").await;
-    let before = cluster.eventually(CONFIGURATION, |answer| answer.status == 200).await.json();
+    let before = cluster.eventually(CONFIGURATION, |response| response.status == 200).await.json();
     let archive = include_bytes!("../../../../pure/state/tests/archives/1.22-accepts.snap");
     let request = http::Request::put("/v1/snapshot").body(archive.to_vec().into()).unwrap();
     let restored = cluster.send(request).await;
@@ -125,8 +128,8 @@ async fn restore_applies_autopilot_config_from_consul_snapshot() {
     // Consul snapshots carry their own autopilot settings, which take effect.
     assert_eq!((&before["MinQuorum"], &after["MinQuorum"]), (&3.into(), &0.into()));
     assert_eq!(after["LastContactThreshold"], "200ms");
-    let left_out = restored.headers.get("x-consul-warning").cloned().unwrap_or_default();
-    assert!(!left_out.contains("autopilot"), "{left_out}");
+    let warning = restored.headers.get("x-consul-warning").cloned().unwrap_or_default();
+    assert!(!warning.contains("autopilot"), "{warning}");
     assert_ne!(after["CreateIndex"], Value::Null);
     cluster.agent.shutdown().await;
 }

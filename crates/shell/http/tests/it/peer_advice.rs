@@ -8,9 +8,9 @@ async fn rejects_intention_with_peer_destination() {
     for (method, endpoint) in [("GET", "check"), ("PUT", "exact"), ("DELETE", "exact")] {
         let path =
             format!("/v1/connect/intentions/{endpoint}?source=web&destination=peer:east/api");
-        let refused = cluster.call(method, &path, "").await;
-        assert_eq!(refused.status, 400, "{refused:?}");
-        assert!(refused.body.contains("that cluster decides"), "{refused:?}");
+        let rejected = cluster.call(method, &path, "").await;
+        assert_eq!(rejected.status, 400, "{rejected:?}");
+        assert!(rejected.body.contains("that cluster decides"), "{rejected:?}");
     }
     let matched = cluster.get("/v1/connect/intentions/match?by=source&name=peer:east/web").await;
     assert!(matched.status == 400 && matched.body.contains("SourcePeer"), "{matched:?}");

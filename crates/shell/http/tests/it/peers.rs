@@ -17,7 +17,8 @@ pub(crate) async fn peered() -> (Cluster, Cluster) {
     let entry = json!({"Kind": "exported-services",
         "Services": [{"Name": "web", "Consumers": [{"Peer": "west"}]}]});
     assert_eq!(alpha.put("/v1/config", &entry.to_string()).await.json(), json!(true));
-    beta.eventually("/v1/health/service/web?peer=east", |answer| answer.body.contains("web")).await;
+    beta.eventually("/v1/health/service/web?peer=east", |response| response.body.contains("web"))
+        .await;
     (alpha, beta)
 }
 
@@ -25,12 +26,12 @@ pub(crate) async fn peered() -> (Cluster, Cluster) {
 async fn all_reads_honor_peer_parameter() {
     let (alpha, beta) = peered().await;
     // The freshness proof arrives shortly after the rows.
-    let proved = "/v1/health/service/?peer=east";
-    beta.eventually(proved, |answer| {
-        answer.headers.get("x-consul-peer-freshness").is_some_and(|kind| kind == "verified")
+    let peer_health_path = "/v1/health/service/?peer=east";
+    beta.eventually(peer_health_path, |response| {
+        response.headers.get("x-consul-peer-freshness").is_some_and(|kind| kind == "verified")
     })
     .await;
-    let all = beta.get(proved).await;
+    let all = beta.get(peer_health_path).await;
     assert_eq!(all.json()[0]["Service"]["Service"], "web");
     assert_eq!(all.headers["x-consul-peer-state"], "ACTIVE");
     assert!(all.headers["x-consul-peer-age-ms"].parse::<u64>().unwrap() < 60_000);
@@ -40,7 +41,7 @@ async fn all_reads_honor_peer_parameter() {
     assert_eq!(tagged.json(), json!([]));
 
     let rows = |path: &'static str| async { beta.get(path).await.json() };
-    let of_alpha =
+    let all_from_alpha =
         |rows: &Value| rows.as_array().unwrap().iter().all(|row| row["Node"] == "alpha-node");
     for path in [
         "/v1/catalog/nodes?peer=east",
@@ -50,7 +51,7 @@ async fn all_reads_honor_peer_parameter() {
     ] {
         let found = rows(path).await;
         assert!(
-            found.as_array().is_some_and(|rows| !rows.is_empty()) && of_alpha(&found),
+            found.as_array().is_some_and(|rows| !rows.is_empty()) && all_from_alpha(&found),
             "{path}: {found}"
         );
     }
@@ -83,11 +84,11 @@ async fn endpoints_fail_when_peering_is_disabled() {
         ("DELETE", "/v1/peering/a", ""),
         ("POST", "/v1/peering/token", r#"{"PeerName":"a"}"#),
     ] {
-        let answer = cluster.call(method, path, body).await;
-        assert_eq!(answer.status, 500, "{path}");
+        let response = cluster.call(method, path, body).await;
+        assert_eq!(response.status, 500, "{path}");
         assert!(
-            answer.body.starts_with("peering must be enabled to use this endpoint"),
-            "{answer:?}"
+            response.body.starts_with("peering must be enabled to use this endpoint"),
+            "{response:?}"
         );
     }
     cluster.agent.shutdown().await;
@@ -95,12 +96,12 @@ async fn endpoints_fail_when_peering_is_disabled() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn warns_when_token_address_has_no_listener() {
-    let there = Cluster::with("advertise_addr = \"198.51.100.7\"").await;
+    let acceptor = Cluster::with("advertise_addr = \"198.51.100.7\"").await;
     let request = r#"{"PeerName":"west"}"#;
-    let answer = there.call("POST", "/v1/peering/token", request).await;
-    assert_eq!(answer.status, 200, "{answer:?}");
-    let warning = &answer.headers["x-consul-warning"];
-    let port = there.agent.config().ports.grpc_tls.unwrap();
+    let response = acceptor.call("POST", "/v1/peering/token", request).await;
+    assert_eq!(response.status, 200, "{response:?}");
+    let warning = &response.headers["x-consul-warning"];
+    let port = acceptor.agent.config().ports.grpc_tls.unwrap();
     let expected = format!(
         "the token names 198.51.100.7:{port}, but this server listens for peers on 127.0.0.1:{port} only: "
     );
@@ -108,13 +109,13 @@ async fn warns_when_token_address_has_no_listener() {
     assert!(warning.contains("-server-external-addresses"), "{warning}");
     // No warning for an explicit external address, which may be a proxy.
     let request = r#"{"PeerName":"west","ServerExternalAddresses":["lb.example.com:8503"]}"#;
-    let answer = there.call("POST", "/v1/peering/token", request).await;
-    assert_eq!((answer.status, answer.headers.get("x-consul-warning")), (200, None));
+    let response = acceptor.call("POST", "/v1/peering/token", request).await;
+    assert_eq!((response.status, response.headers.get("x-consul-warning")), (200, None));
 
-    let everywhere =
+    let wildcard_bound =
         Cluster::with("advertise_addr = \"198.51.100.7\" client_addr = \"0.0.0.0\"").await;
-    let answer = everywhere.call("POST", "/v1/peering/token", r#"{"PeerName":"west"}"#).await;
-    assert_eq!((answer.status, answer.headers.get("x-consul-warning")), (200, None));
+    let response = wildcard_bound.call("POST", "/v1/peering/token", r#"{"PeerName":"west"}"#).await;
+    assert_eq!((response.status, response.headers.get("x-consul-warning")), (200, None));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -128,9 +129,9 @@ async fn warns_on_export_of_unknown_service_or_peer() {
     let export = async |service: &str, peer: &str| {
         let entry = json!({"Kind": "exported-services",
             "Services": [{"Name": service, "Consumers": [{"Peer": peer}]}]});
-        let answer = cluster.put("/v1/config", &entry.to_string()).await;
-        assert_eq!((answer.status, answer.json()), (200, json!(true)));
-        answer.headers.get("x-consul-warning").cloned().unwrap_or_default()
+        let response = cluster.put("/v1/config", &entry.to_string()).await;
+        assert_eq!((response.status, response.json()), (200, json!(true)));
+        response.headers.get("x-consul-warning").cloned().unwrap_or_default()
     };
     assert_eq!(export("web", "west").await, "");
     let text = "no service \"weeb\" is registered; did you mean web?";
@@ -147,10 +148,10 @@ async fn warns_on_export_of_unknown_service_or_peer() {
 async fn rejects_external_address_without_port() {
     let cluster = Cluster::with("").await;
     let request = r#"{"PeerName":"west","ServerExternalAddresses":["lb.example.com"]}"#;
-    let answer = cluster.call("POST", "/v1/peering/token", request).await;
-    assert_eq!(answer.status, 500, "{answer:?}");
+    let response = cluster.call("POST", "/v1/peering/token", request).await;
+    assert_eq!(response.status, 500, "{response:?}");
     assert!(
-        answer.body.starts_with("\"lb.example.com\" in ServerExternalAddresses is no host:port")
+        response.body.starts_with("\"lb.example.com\" in ServerExternalAddresses is no host:port")
     );
     assert_eq!(cluster.get("/v1/peerings").await.json(), json!([]));
     cluster.agent.shutdown().await;
@@ -163,7 +164,7 @@ async fn health_without_service_name_reports_peering_status() {
     let check = "/v1/health/service/?peer=east";
     assert_eq!(beta.get(check).await.status, 200);
     alpha.agent.shutdown().await;
-    let lost = beta.eventually(check, |answer| answer.status != 200).await;
+    let lost = beta.eventually(check, |response| response.status != 200).await;
     assert_eq!(lost.status, 503);
     assert!(lost.body.starts_with("peering east is FAILING: "), "{lost:?}");
     assert_eq!(lost.body.trim_end().lines().count(), 1);
@@ -182,7 +183,7 @@ async fn lists_peerings_with_trailing_slash_and_across_partitions() {
         let body = json!({"Peer": "west", "Partition": partition}).to_string();
         assert_eq!(cluster.call("POST", "/v1/peering/token", &body).await.status, 200);
     }
-    let count = |answer: &crate::cluster::Answer| answer.json().as_array().unwrap().len();
+    let count = |response: &crate::cluster::TestResponse| response.json().as_array().unwrap().len();
     for (path, expected) in [
         ("/v1/peerings", 1),
         ("/v1/peerings/", 1),
@@ -194,9 +195,12 @@ async fn lists_peerings_with_trailing_slash_and_across_partitions() {
     assert_eq!(cluster.get("/v1/peerings/west").await.status, 404);
     let both = r#"{"Peer":"west","PeerName":"east"}"#;
     for path in ["/v1/peering/token", "/v1/peering/establish"] {
-        let refused = cluster.call("POST", path, both).await;
-        assert_eq!(refused.status, 400);
-        assert!(refused.body.contains("PeerName") && refused.body.contains("Peer"), "{refused:?}");
+        let rejected = cluster.call("POST", path, both).await;
+        assert_eq!(rejected.status, 400);
+        assert!(
+            rejected.body.contains("PeerName") && rejected.body.contains("Peer"),
+            "{rejected:?}"
+        );
     }
     cluster.agent.shutdown().await;
 }
@@ -205,8 +209,8 @@ async fn lists_peerings_with_trailing_slash_and_across_partitions() {
 async fn token_lists_plaintext_port_last_if_reachable() {
     for (settings, ports) in [("", 1), ("client_addr = \"0.0.0.0\"", 2)] {
         let cluster = Cluster::with(&format!("advertise_addr = \"198.51.100.7\" {settings}")).await;
-        let answer = cluster.call("POST", "/v1/peering/token", r#"{"PeerName":"west"}"#).await;
-        let token = answer.json()["PeeringToken"].as_str().unwrap().to_owned();
+        let response = cluster.call("POST", "/v1/peering/token", r#"{"PeerName":"west"}"#).await;
+        let token = response.json()["PeeringToken"].as_str().unwrap().to_owned();
         let token = model::PeeringToken::decode(&token).unwrap();
         let config = &cluster.agent.config().ports;
         let all = [config.grpc_tls, config.grpc];
@@ -221,8 +225,8 @@ async fn token_lists_plaintext_port_last_if_reachable() {
 async fn wan_address_appears_in_token_and_catalog() {
     let settings = "advertise_addr_wan = \"198.51.100.7\" advertise_addr_ipv6 = \"2001:db8::7\"";
     let cluster = Cluster::with(settings).await;
-    let answer = cluster.call("POST", "/v1/peering/token", r#"{"PeerName":"west"}"#).await;
-    let token = answer.json()["PeeringToken"].as_str().unwrap().to_owned();
+    let response = cluster.call("POST", "/v1/peering/token", r#"{"PeerName":"west"}"#).await;
+    let token = response.json()["PeeringToken"].as_str().unwrap().to_owned();
     let port = cluster.agent.config().ports.grpc_tls.unwrap();
     let addresses = model::PeeringToken::decode(&token).unwrap().server_addresses;
     assert_eq!(addresses, [format!("198.51.100.7:{port}")]);
@@ -237,20 +241,20 @@ async fn wan_address_appears_in_token_and_catalog() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn warns_on_loopback_token_and_rejects_self_dial() {
-    let (here, there) = (Cluster::recorded("alpha").await, Cluster::recorded("beta").await);
-    let answer = there.call("POST", "/v1/peering/token", r#"{"PeerName":"west"}"#).await;
-    let warning = &answer.headers["x-consul-warning"];
+    let (dialer, acceptor) = (Cluster::recorded("alpha").await, Cluster::recorded("beta").await);
+    let response = acceptor.call("POST", "/v1/peering/token", r#"{"PeerName":"west"}"#).await;
+    let warning = &response.headers["x-consul-warning"];
     assert!(warning.contains("which no other machine can reach"), "{warning}");
     // Simulates two hosts that use the same port.
-    let text = answer.json()["PeeringToken"].as_str().unwrap().to_owned();
+    let text = response.json()["PeeringToken"].as_str().unwrap().to_owned();
     let mut token = model::PeeringToken::decode(&text).unwrap();
-    let port = here.agent.config().ports.grpc_tls.unwrap();
+    let port = dialer.agent.config().ports.grpc_tls.unwrap();
     token.server_addresses = vec![format!("127.0.0.1:{port}")];
     let body = json!({"PeerName": "east", "PeeringToken": token.encode()}).to_string();
-    let refused = here.call("POST", "/v1/peering/establish", &body).await;
-    assert_eq!(refused.status, 500);
-    assert!(refused.body.contains("that is this very server"), "{refused:?}");
-    for cluster in [here, there] {
+    let rejected = dialer.call("POST", "/v1/peering/establish", &body).await;
+    assert_eq!(rejected.status, 500);
+    assert!(rejected.body.contains("that is this very server"), "{rejected:?}");
+    for cluster in [dialer, acceptor] {
         cluster.agent.shutdown().await;
     }
 }

@@ -39,20 +39,20 @@ async fn serves_profiles_only_with_enable_debug() {
         assert_eq!(profile.headers["content-type"], "application/octet-stream");
     }
     for seconds in ["x", "-1", "NaN", "1e300", "3601"] {
-        let refused = cluster.get(&format!("/debug/pprof/profile?seconds={seconds}")).await;
+        let rejected = cluster.get(&format!("/debug/pprof/profile?seconds={seconds}")).await;
         let text = format!("invalid ?seconds={seconds}: expected a number up to 3600");
-        assert_eq!(refused.error(), (400, &*text));
+        assert_eq!(rejected.error(), (400, &*text));
     }
     cluster.agent.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn reload_disables_profiles() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("debug.hcl");
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("debug.hcl");
     let write = |on: bool| fs::write(&file, format!("enable_debug = {on}")).unwrap();
     write(true);
-    let cluster = Cluster::of_file(&file).await;
+    let cluster = Cluster::from_file(&file).await;
     assert_eq!(cluster.get("/debug/pprof/").await.status, 200);
     write(false);
     cluster.agent.reload().await.unwrap();
@@ -64,12 +64,12 @@ async fn reload_disables_profiles() {
 async fn trace_contains_threads_requests_and_logs() {
     let cluster = Cluster::with("").await;
     let feed = LogFeed::default();
-    cluster.agent.publishes_log_to(feed.clone());
+    cluster.agent.set_log_feed(feed.clone());
     let request = Request::get("/debug/pprof/trace?seconds=0.2").body(Full::default()).unwrap();
-    let mut answer = cluster.api.answer(request).await;
-    let head = answer.body_mut().frame().await.unwrap().unwrap().into_data().unwrap();
+    let mut response = cluster.api.respond(request).await;
+    let head = response.body_mut().frame().await.unwrap().unwrap().into_data().unwrap();
     let line = |message: &str, fields: Vec<(&'static str, Value)>| Line {
-        at: SystemTime::now() + Duration::from_millis(5),
+        timestamp: SystemTime::now() + Duration::from_millis(5),
         level: Level::TRACE,
         module: "agent.http".to_owned(),
         message: message.to_owned(),
@@ -78,14 +78,18 @@ async fn trace_contains_threads_requests_and_logs() {
     feed.publish(line("hello", Vec::new()));
     let fields = [("method", json!("GET")), ("endpoint", json!("/v1/kv/")), ("micros", json!(2))];
     feed.publish(line("request measured", fields.to_vec()));
-    let rest = answer.into_body().collect().await.unwrap().to_bytes();
+    let rest = response.into_body().collect().await.unwrap().to_bytes();
     let trace: Value = serde_json::from_slice(&[head, rest].concat()).unwrap();
     let events = trace["traceEvents"].as_array().unwrap();
-    let named = |phase: &str, name: &str| {
+    let count_events = |phase: &str, name: &str| {
         events.iter().filter(|event| event["ph"] == phase && event["name"] == name).count()
     };
-    assert_eq!(named("i", "agent.http: hello"), 1, "{trace}");
-    assert_eq!((named("b", "GET /v1/kv/"), named("e", "GET /v1/kv/")), (1, 1), "{trace}");
-    assert!(named("M", "thread_name") > 1 && named("X", "runs") > 0, "{trace}");
+    assert_eq!(count_events("i", "agent.http: hello"), 1, "{trace}");
+    assert_eq!(
+        (count_events("b", "GET /v1/kv/"), count_events("e", "GET /v1/kv/")),
+        (1, 1),
+        "{trace}"
+    );
+    assert!(count_events("M", "thread_name") > 1 && count_events("X", "runs") > 0, "{trace}");
     cluster.agent.shutdown().await;
 }

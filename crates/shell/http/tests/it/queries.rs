@@ -5,8 +5,8 @@ use serde_json::{Value, json};
 use crate::{cluster::Cluster, peers::peered};
 
 async fn create(cluster: &Cluster, query: &Value) -> String {
-    let answer = cluster.call("POST", "/v1/query", &query.to_string()).await;
-    answer.json()["ID"].as_str().unwrap_or_else(|| panic!("{answer:?}")).to_owned()
+    let response = cluster.call("POST", "/v1/query", &query.to_string()).await;
+    response.json()["ID"].as_str().unwrap_or_else(|| panic!("{response:?}")).to_owned()
 }
 
 /// Registers `web` on these nodes.
@@ -26,7 +26,7 @@ async fn prepared_query_crud_and_execute() {
     let path = format!("/v1/query/{id}");
     let read = cluster.get(&path).await;
     let index = read.index();
-    let wanted = json!([{
+    let expected = json!([{
         "ID": id, "Name": "geo", "Session": "", "Token": "",
         "Template": {"Type": "", "Regexp": "", "RemoveEmptyTags": false},
         "Service": {
@@ -37,11 +37,11 @@ async fn prepared_query_crud_and_execute() {
         },
         "DNS": {"TTL": ""}, "CreateIndex": index, "ModifyIndex": index,
     }]);
-    assert_eq!(read.json(), wanted);
-    assert_eq!(cluster.get("/v1/query").await.json(), wanted);
+    assert_eq!(read.json(), expected);
+    assert_eq!(cluster.get("/v1/query").await.json(), expected);
 
     // A read result can be modified and written back.
-    let mut changed = wanted[0].clone();
+    let mut changed = expected[0].clone();
     changed["DNS"]["TTL"] = "10s".into();
     let updated = cluster.put(&path, &changed.to_string()).await;
     assert_eq!((updated.status, &*updated.body), (200, ""));
@@ -68,7 +68,7 @@ async fn rejects_invalid_queries_with_one_line_errors() {
     let cluster = Cluster::with("").await;
     let id = "bb402b62-edb1-4e2a-ad54-bdec1d4a27c8";
     let path = format!("/v1/query/{id}");
-    let gone = format!("Cannot modify non-existent prepared query: '{id}'");
+    let missing_error = format!("Cannot modify non-existent prepared query: '{id}'");
     let known = create(&cluster, &json!({"Name": "a", "Service": {"Service": "web"}})).await;
     let known = format!("/v1/query/{known}");
     for (method, path, body, status, text) in [
@@ -76,16 +76,16 @@ async fn rejects_invalid_queries_with_one_line_errors() {
         ("POST", "/v1/query", r#"{"ID": "a"}"#, 500, "ID must be empty when creating a new"),
         ("POST", "/v1/query", "{}", 500, "Invalid prepared query: Must be bound to a session"),
         ("POST", "/v1/query", r#"{"Name":"a","Service":{"Service":"b"}}"#, 500, "name 'a' aliases"),
-        ("PUT", &path, r#"{"Name": "b"}"#, 500, &gone),
+        ("PUT", &path, r#"{"Name": "b"}"#, 500, &missing_error),
         ("PUT", &known, "", 500, "Invalid prepared query: Must be bound to a session"),
-        ("DELETE", &path, "", 500, &gone),
+        ("DELETE", &path, "", 500, &missing_error),
         ("PUT", "/v1/query/a/execute", "", 405, "method PUT not allowed"),
         ("GET", "/v1/query/a/execute?limit=x", "", 500, "Bad limit: "),
         ("GET", "/v1/query/a/execute?connect=x", "", 500, "Error parsing 'connect' value: "),
     ] {
-        let answer = cluster.call(method, path, body).await;
-        assert_eq!(answer.status, status, "{method} {path} {body}: {answer:?}");
-        assert!(answer.body.contains(text) && answer.body.lines().count() == 1, "{answer:?}");
+        let response = cluster.call(method, path, body).await;
+        assert_eq!(response.status, status, "{method} {path} {body}: {response:?}");
+        assert!(response.body.contains(text) && response.body.lines().count() == 1, "{response:?}");
     }
     cluster.agent.shutdown().await;
 }
@@ -96,12 +96,12 @@ async fn query_fails_over_to_peer_and_reports_its_state() {
     let targets = json!([{"Datacenter": "dc9"}, {"Peer": "east"}]);
     let service = json!({"Service": "web", "Failover": {"Targets": targets}});
     create(&beta, &json!({"Name": "web", "Service": service})).await;
-    let answer = beta.get("/v1/query/web/execute").await;
-    let found = answer.json();
+    let response = beta.get("/v1/query/web/execute").await;
+    let found = response.json();
     assert_eq!(found["Nodes"][0]["Node"]["Node"], "alpha-node", "{found}");
-    let told = ["PeerName", "Datacenter", "Failovers"].map(|name| &found[name]);
-    assert_eq!(told, [&json!("east"), &json!(""), &json!(1)]);
-    assert_eq!(answer.headers["x-consul-peer-state"], "ACTIVE");
+    let fields = ["PeerName", "Datacenter", "Failovers"].map(|name| &found[name]);
+    assert_eq!(fields, [&json!("east"), &json!(""), &json!(1)]);
+    assert_eq!(response.headers["x-consul-peer-state"], "ACTIVE");
     // Local instances take precedence over failover targets.
     register(&beta, &["n1"]).await;
     let found = beta.get("/v1/query/web/execute").await.json();
@@ -114,12 +114,12 @@ async fn query_fails_over_to_peer_and_reports_its_state() {
     }
 }
 
-async fn place(cluster: &Cluster, node: &str, place: f64) {
-    let vec = [place, 0.0, 0.0, 0.0, 0.0, 0.0, 0.0, 0.0];
+async fn set_coordinate(cluster: &Cluster, node: &str, position: f64) {
+    let vec = [position, 0.0, 0.0, 0.0, 0.0, 0.0, 0.0, 0.0];
     let coordinate = json!({"Vec": vec, "Error": 1.5, "Adjustment": 0, "Height": 0.5});
     let body = json!({"Node": node, "Segment": "", "Coord": coordinate}).to_string();
-    let answer = cluster.put("/v1/coordinate/update", &body).await;
-    assert_eq!((answer.status, &*answer.body), (200, ""));
+    let response = cluster.put("/v1/coordinate/update", &body).await;
+    assert_eq!((response.status, &*response.body), (200, ""));
 }
 
 #[tokio::test]
@@ -127,7 +127,7 @@ async fn stores_coordinates_and_sorts_by_near() {
     let cluster = Cluster::with("node_name = \"own\"").await;
     register(&cluster, &["a", "b", "c", "unknown"]).await;
     for (node, at) in [("a", 1.0), ("b", 9.0), ("c", 2.0), ("own", 10.0), ("nobody", 1.0)] {
-        place(&cluster, node, at).await;
+        set_coordinate(&cluster, node, at).await;
     }
     let all = cluster.get("/v1/coordinate/nodes").await.json();
     let names: Vec<&Value> = all.as_array().unwrap().iter().map(|row| &row["Node"]).collect();
@@ -170,16 +170,16 @@ async fn rejects_invalid_or_disabled_coordinates() {
         (json!({"Vec": [0], "Error": "x"}), "Request decode failed: "),
     ] {
         let body = json!({"Node": "a", "Coord": coordinate}).to_string();
-        let answer = cluster.put("/v1/coordinate/update", &body).await;
-        assert!(answer.status >= 400 && answer.body.starts_with(text), "{answer:?}");
+        let response = cluster.put("/v1/coordinate/update", &body).await;
+        assert!(response.status >= 400 && response.body.starts_with(text), "{response:?}");
     }
     cluster.agent.shutdown().await;
-    let without = Cluster::with("disable_coordinates = true").await;
+    let disabled = Cluster::with("disable_coordinates = true").await;
     for path in ["datacenters", "nodes", "node/a"] {
-        let answer = without.get(&format!("/v1/coordinate/{path}")).await;
-        assert_eq!(answer.error(), (401, "Coordinate support disabled"));
+        let response = disabled.get(&format!("/v1/coordinate/{path}")).await;
+        assert_eq!(response.error(), (401, "Coordinate support disabled"));
     }
-    without.agent.shutdown().await;
+    disabled.agent.shutdown().await;
 }
 
 #[tokio::test]
@@ -189,9 +189,10 @@ async fn agent_publishes_its_coordinate_after_delay() {
     tokio::time::pause();
     tokio::time::advance(std::time::Duration::from_secs(15)).await;
     tokio::time::resume();
-    let known = cluster.eventually("/v1/coordinate/node/own", |answer| answer.status == 200).await;
-    let own = cluster.get("/v1/agent/self").await.json();
-    assert_eq!(known.json()[0]["Coord"], own["Coord"]);
+    let known =
+        cluster.eventually("/v1/coordinate/node/own", |response| response.status == 200).await;
+    let agent_self = cluster.get("/v1/agent/self").await.json();
+    assert_eq!(known.json()[0]["Coord"], agent_self["Coord"]);
     cluster.agent.shutdown().await;
 }
 
@@ -205,10 +206,10 @@ async fn queries_are_scoped_to_partition() {
     for (partition, nodes) in [("team", 1), ("default", 0)] {
         let query = json!({"Name": "web", "Partition": partition, "Service": {"Service": "web"}});
         create(&cluster, &query).await;
-        let of = |path: &str| format!("/v1/query{path}?partition={partition}");
-        let listed = cluster.get(&of("")).await.json();
+        let query_path = |path: &str| format!("/v1/query{path}?partition={partition}");
+        let listed = cluster.get(&query_path("")).await.json();
         assert_eq!(listed.as_array().unwrap().len(), 1, "{listed}");
-        let found = cluster.get(&of("/web/execute")).await.json();
+        let found = cluster.get(&query_path("/web/execute")).await.json();
         assert_eq!(found["Nodes"].as_array().unwrap().len(), nodes, "{found}");
     }
     cluster.agent.shutdown().await;

@@ -58,8 +58,12 @@ async fn redirects_unclean_kv_path_unless_key_exists() {
         ("/v1/kv//?recurse", "/v1/kv/?recurse"),
     ] {
         for method in ["GET", "PUT", "DELETE"] {
-            let answer = cluster.call(method, path, "x").await;
-            assert_eq!((answer.status, &*answer.headers["location"]), (307, to), "{method} {path}");
+            let response = cluster.call(method, path, "x").await;
+            assert_eq!(
+                (response.status, &*response.headers["location"]),
+                (307, to),
+                "{method} {path}"
+            );
         }
     }
     assert_eq!(cluster.get("/v1/kv/?keys").await.json(), json!([]), "nothing was written");
@@ -86,9 +90,9 @@ async fn caches_compressed_response() {
     let plain = cluster.get("/v1/health/service/web").await;
     assert_eq!(plain.headers["vary"], "Accept-Encoding");
     let request = Request::get("/v1/health/service/web").header("accept-encoding", "gzip");
-    let packed = cluster.send(request.body(Full::default()).unwrap()).await;
-    assert_eq!((packed.status, &*packed.headers["content-encoding"]), (200, "gzip"));
-    assert_eq!(packed.headers["vary"], "Accept-Encoding");
+    let compressed = cluster.send(request.body(Full::default()).unwrap()).await;
+    assert_eq!((compressed.status, &*compressed.headers["content-encoding"]), (200, "gzip"));
+    assert_eq!(compressed.headers["vary"], "Accept-Encoding");
 
     let query = ServiceQuery {
         scope: Scope::local("default"),
@@ -99,11 +103,11 @@ async fn caches_compressed_response() {
     };
     let client = cluster.agent.cluster();
     let read = client.query(&Caller::Client(None), &query, ReadOptions::default()).await;
-    let kept = read.unwrap().result.encoded("gzip health", |_| Err("not cached")).unwrap();
+    let cached = read.unwrap().result.encoded("gzip health", |_| Err("not cached")).unwrap();
     let mut text = String::new();
-    GzDecoder::new(&*kept).read_to_string(&mut text).unwrap();
+    GzDecoder::new(&*cached).read_to_string(&mut text).unwrap();
     assert_eq!(text, plain.body);
-    assert!(kept.len() * 10 < text.len(), "{} of {} bytes", kept.len(), text.len());
+    assert!(cached.len() * 10 < text.len(), "{} of {} bytes", cached.len(), text.len());
     cluster.agent.shutdown().await;
 }
 
@@ -168,7 +172,7 @@ async fn catalog_register_filter_and_deregister() {
 }
 
 /// Asserts that each key of Consul's response exists in ours with the same JSON type.
-fn assert_has_keys_of(official: &Value, ours: &Value, place: &str) {
+fn assert_has_keys_of(consul: &Value, actual: &Value, path: &str) {
     let kind = |value: &Value| match value {
         Value::Null | Value::Object(_) => "object",
         Value::Bool(_) => "bool",
@@ -176,10 +180,10 @@ fn assert_has_keys_of(official: &Value, ours: &Value, place: &str) {
         Value::String(_) => "string",
         Value::Array(_) => "array",
     };
-    assert_eq!(kind(official), kind(ours), "{place}: {ours}");
-    for (name, value) in official.as_object().into_iter().flatten() {
-        let own = ours.get(name).unwrap_or_else(|| panic!("{place}.{name} is missing"));
-        assert_has_keys_of(value, own, &format!("{place}.{name}"));
+    assert_eq!(kind(consul), kind(actual), "{path}: {actual}");
+    for (name, value) in consul.as_object().into_iter().flatten() {
+        let field = actual.get(name).unwrap_or_else(|| panic!("{path}.{name} is missing"));
+        assert_has_keys_of(value, field, &format!("{path}.{name}"));
     }
 }
 
@@ -190,30 +194,30 @@ async fn debug_config_has_all_consul_keys_and_no_secrets() {
            acl { tokens { default = "hunter2" } } service { name = "web" token = "hunter2" }"#,
     )
     .await;
-    let own = cluster.get("/v1/agent/self").await;
-    assert!(!own.body.contains("hunter2"), "{}", own.body);
-    let own = &own.json()["DebugConfig"];
-    assert_eq!(own["Logging"]["LogJSON"], true);
-    assert_eq!(own["Services"][0]["Name"], "web");
+    let agent_self = cluster.get("/v1/agent/self").await;
+    assert!(!agent_self.body.contains("hunter2"), "{}", agent_self.body);
+    let agent_self = &agent_self.json()["DebugConfig"];
+    assert_eq!(agent_self["Logging"]["LogJSON"], true);
+    assert_eq!(agent_self["Services"][0]["Name"], "web");
 
     let recorded = include_str!("../../../../../tests/data/golden/1.22/01-fresh-server.txt");
     let (_, recorded) = recorded.split_once("\"DebugConfig\":").unwrap();
-    let official = serde_json::Deserializer::from_str(recorded).into_iter::<Value>().next();
-    assert_has_keys_of(&official.unwrap().unwrap(), own, "DebugConfig");
+    let consul = serde_json::Deserializer::from_str(recorded).into_iter::<Value>().next();
+    assert_has_keys_of(&consul.unwrap().unwrap(), agent_self, "DebugConfig");
     cluster.agent.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn agent_endpoints_describe_local_agent() {
     let cluster = Cluster::with(r#"node_name = "own""#).await;
-    let own = cluster.get("/v1/agent/self").await.json();
-    assert_eq!(own["Config"]["NodeName"], "own");
-    assert_eq!(own["Config"]["Version"], "1.22.0");
-    assert_eq!(own["DebugConfig"]["SerfAdvertiseAddrLAN"], "tcp://127.0.0.1:18301");
-    assert!(own["DebugConfig"]["GRPCPort"].as_i64() > Some(0));
-    assert_eq!(own["Member"]["Tags"]["role"], "consul");
-    assert_eq!(own["Stats"]["consul"]["leader"], "true");
-    assert!(own["xDS"]["Ports"]["TLS"].as_i64() > Some(0));
+    let agent_self = cluster.get("/v1/agent/self").await.json();
+    assert_eq!(agent_self["Config"]["NodeName"], "own");
+    assert_eq!(agent_self["Config"]["Version"], "1.22.0");
+    assert_eq!(agent_self["DebugConfig"]["SerfAdvertiseAddrLAN"], "tcp://127.0.0.1:18301");
+    assert!(agent_self["DebugConfig"]["GRPCPort"].as_i64() > Some(0));
+    assert_eq!(agent_self["Member"]["Tags"]["role"], "consul");
+    assert_eq!(agent_self["Stats"]["consul"]["leader"], "true");
+    assert!(agent_self["xDS"]["Ports"]["TLS"].as_i64() > Some(0));
     assert!(cluster.get("/v1/agent/host").await.json()["CollectionTime"].as_u64() > Some(0));
     let members = cluster.get("/v1/agent/members?filter=Name==nobody").await;
     assert_eq!(members.json(), json!([]));
@@ -224,8 +228,8 @@ async fn agent_endpoints_describe_local_agent() {
     let pem = cluster.get("/v1/connect/ca/roots?pem=true").await;
     assert!(pem.body.starts_with("-----BEGIN CERTIFICATE-----"), "{pem:?}");
     assert_eq!(cluster.get("/v1/agent/connect/ca/roots").await.headers["x-cache"], "HIT");
-    let elsewhere = cluster.get("/v1/catalog/nodes?dc=dc9").await;
-    assert_eq!(elsewhere.error(), (500, "No path to datacenter"));
+    let unknown_dc = cluster.get("/v1/catalog/nodes?dc=dc9").await;
+    assert_eq!(unknown_dc.error(), (500, "No path to datacenter"));
     cluster.agent.shutdown().await;
 }
 
@@ -256,10 +260,10 @@ async fn cached_reads_hit_after_first_and_are_never_stale() {
     let row = cluster.get("/v1/health/service/a").await.json();
     assert_eq!(row[0]["Node"]["Locality"], json!({"Region": "r", "Zone": "z"}));
     assert_eq!(row[0]["Service"]["Locality"], json!({"Region": "s"}));
-    let homeless =
+    let missing_region =
         r#"{"Node":"n","Address":"1.1.1.1","Service":{"Service":"b","Locality":{"Zone":"z"}}}"#;
-    let refused = cluster.put("/v1/catalog/register", homeless).await;
-    assert!(refused.body.contains("zone cannot be set without region"), "{refused:?}");
+    let rejected = cluster.put("/v1/catalog/register", missing_region).await;
+    assert!(rejected.body.contains("zone cannot be set without region"), "{rejected:?}");
     cluster.agent.shutdown().await;
 }
 
@@ -380,7 +384,7 @@ async fn bootstrap_config_entries_are_written_once() {
     };
     let cluster = Cluster::with(&entry("http")).await;
     let path = "/v1/config/service-defaults/web";
-    let written = cluster.eventually(path, |answer| answer.status == 200).await.json();
+    let written = cluster.eventually(path, |response| response.status == 200).await.json();
     assert_eq!(written["Protocol"], "http");
     let changed = r#"{"Kind": "service-defaults", "Name": "web", "Protocol": "grpc"}"#;
     assert_eq!(cluster.put("/v1/config", changed).await.json(), json!(true));

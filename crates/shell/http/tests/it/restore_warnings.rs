@@ -12,7 +12,7 @@ async fn restores_consul_snapshot_with_p224_root_and_non_utf8_keys() {
     let archive = include_bytes!("../data/archives/1.22-p224-latin1.snap");
     let cluster = Cluster::with("node_name = \"own\"").await;
     let request = Request::put("/v1/snapshot").body(Full::from(&archive[..])).unwrap();
-    let (head, body) = cluster.api.answer(request).await.into_parts();
+    let (head, body) = cluster.api.respond(request).await.into_parts();
     let body = String::from_utf8(body.collect().await.unwrap().to_bytes().into()).unwrap();
     assert_eq!(head.status, 200, "{body}");
 
@@ -30,6 +30,6 @@ async fn restores_consul_snapshot_with_p224_root_and_non_utf8_keys() {
     assert_eq!(cluster.get("/v1/kv/?keys").await.json(), serde_json::json!(["plain"]));
     let roots = cluster.get("/v1/connect/ca/roots").await.json();
     assert_eq!(roots["Roots"][0]["PrivateKeyBits"], 256);
-    cluster.eventually("/v1/agent/connect/ca/leaf/web", |answer| answer.status == 200).await;
+    cluster.eventually("/v1/agent/connect/ca/leaf/web", |response| response.status == 200).await;
     cluster.agent.shutdown().await;
 }

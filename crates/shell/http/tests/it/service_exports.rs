@@ -28,7 +28,7 @@ async fn exported_services_resource_crud() {
     for (path, body) in
         [(PATH, r#"{"data": {"nosuch": 1}}"#), ("/api/multicluster/v2/exportedservices/E1", "{}")]
     {
-        let refused = cluster.put(path, body).await;
-        assert_eq!(refused.status, 400, "{refused:?}");
+        let rejected = cluster.put(path, body).await;
+        assert_eq!(rejected.status, 400, "{rejected:?}");
     }
 }

@@ -9,8 +9,8 @@ use crate::{cluster::Cluster, peers::peered};
 const REGISTER: &str = "/v1/agent/service/register";
 
 async fn put(cluster: &Cluster, path: &str, body: Value) {
-    let answer = cluster.put(path, &body.to_string()).await;
-    assert_eq!(answer.status, 200, "{answer:?}");
+    let response = cluster.put(path, &body.to_string()).await;
+    assert_eq!(response.status, 200, "{response:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -29,7 +29,7 @@ async fn named_ports_appear_in_agent_catalog_and_peer() {
         (&alpha, "/v1/catalog/node/n", "/Services/db/Port"),
         (&beta, "/v1/health/service/web?peer=east", "/0/Service/Port"),
     ] {
-        let body = cluster.eventually(path, |answer| answer.body.contains("9102")).await.json();
+        let body = cluster.eventually(path, |response| response.body.contains("9102")).await.json();
         assert_eq!(body.pointer(field), Some(&json!(8080)), "{path}");
         assert_eq!(body.pointer(&format!("{field}s")), Some(&ports), "{path}");
     }
@@ -75,8 +75,8 @@ async fn auto_reload_applies_changed_file() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("agent.hcl");
     fs::write(&file, "auto_reload_config = true").unwrap();
-    let cluster = Cluster::of_file(&file).await;
+    let cluster = Cluster::from_file(&file).await;
     fs::write(&file, "auto_reload_config = true service { name = \"web\" }").unwrap();
-    cluster.eventually("/v1/agent/service/web", |answer| answer.status == 200).await;
+    cluster.eventually("/v1/agent/service/web", |response| response.status == 200).await;
     cluster.agent.shutdown().await;
 }

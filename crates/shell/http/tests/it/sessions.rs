@@ -2,18 +2,18 @@
 
 use serde_json::{Value, json};
 
-use crate::cluster::{Answer, Cluster};
+use crate::cluster::{Cluster, TestResponse};
 
 async fn cluster() -> Cluster {
     Cluster::with("node_name = \"here\"").await
 }
 
 async fn session(cluster: &Cluster, body: &str) -> String {
-    let answer = cluster.put("/v1/session/create", body).await;
-    answer.json()["ID"].as_str().unwrap_or_else(|| panic!("{answer:?}")).to_owned()
+    let response = cluster.put("/v1/session/create", body).await;
+    response.json()["ID"].as_str().unwrap_or_else(|| panic!("{response:?}")).to_owned()
 }
 
-async fn txn(cluster: &Cluster, operations: &Value) -> Answer {
+async fn txn(cluster: &Cluster, operations: &Value) -> TestResponse {
     cluster.put("/v1/txn", &operations.to_string()).await
 }
 
@@ -22,18 +22,18 @@ async fn session_create_read_renew_and_destroy() {
     let cluster = cluster().await;
     let id = session(&cluster, "").await;
     let info = cluster.get(&format!("/v1/session/info/{id}")).await;
-    let wanted = json!([{
+    let expected = json!([{
         "ID": id, "Name": "", "Node": "here", "LockDelay": 15_000_000_000_u64,
         "Behavior": "release", "TTL": "", "NodeChecks": ["serfHealth"], "ServiceChecks": null,
         "CreateIndex": info.index(), "ModifyIndex": info.index(),
     }]);
-    assert_eq!(info.json(), wanted);
+    assert_eq!(info.json(), expected);
     for path in ["/v1/session/list", "/v1/session/node/here"] {
-        assert_eq!(cluster.get(path).await.json(), wanted, "{path}");
+        assert_eq!(cluster.get(path).await.json(), expected, "{path}");
     }
     let filtered = cluster.get("/v1/session/list?filter=Name==other").await;
     assert_eq!(filtered.json(), json!([]));
-    assert_eq!(cluster.put(&format!("/v1/session/renew/{id}"), "").await.json(), wanted);
+    assert_eq!(cluster.put(&format!("/v1/session/renew/{id}"), "").await.json(), expected);
     let ended = cluster.put(&format!("/v1/session/destroy/{id}"), "").await;
     assert_eq!((ended.status, ended.body.as_str()), (200, "true"));
     let gone = cluster.put(&format!("/v1/session/renew/{id}"), "").await;
@@ -70,11 +70,11 @@ async fn lock_release_wakes_waiter_and_allows_acquire() {
     assert_eq!(held.json()[0]["Session"], json!(one));
     let path = format!("/v1/kv/leader?index={}&wait=60s", held.index());
     let waiting = cluster.get(&path);
-    let giving_up = async {
+    let release = async {
         tokio::task::yield_now().await;
         cluster.put(&lock("release", &one), "").await
     };
-    let (free, released) = tokio::join!(waiting, giving_up);
+    let (free, released) = tokio::join!(waiting, release);
     assert_eq!(released.body, "true");
     assert_eq!((free.json()[0].get("Session"), &free.json()[0]["LockIndex"]), (None, &json!(1)));
     assert_eq!(cluster.put(&lock("acquire", &two), "two").await.body, "true");
@@ -91,8 +91,8 @@ async fn txn_returns_results_or_errors() {
         {"Service": {"Verb": "set", "Node": "n", "Service": {"Service": "web", "Weights": {}}}},
         {"Check": {"Verb": "set", "Check": {"Node": "n", "CheckID": "up", "Status": "passing"}}},
     ]);
-    let answer = txn(&cluster, &set).await;
-    let (status, body) = (answer.status, answer.json());
+    let response = txn(&cluster, &set).await;
+    let (status, body) = (response.status, response.json());
     assert_eq!((status, &body["Errors"]), (200, &Value::Null));
     assert_eq!(body["Results"][0]["KV"]["Value"], Value::Null);
     assert_eq!(body["Results"][1]["Node"]["Datacenter"], json!("dc1"));
@@ -100,13 +100,16 @@ async fn txn_returns_results_or_errors() {
     assert_eq!(body["Results"][3]["Check"]["CheckID"], json!("up"));
     let get = json!([{"KV": {"Verb": "get", "Key": "a"}}]);
     assert_eq!(txn(&cluster, &get).await.json()["Results"][0]["KV"]["Value"], json!("aGk="));
-    let wrong = json!([
+    let failing = json!([
         {"KV": {"Verb": "set", "Key": "b", "Value": "aGk="}},
         {"KV": {"Verb": "get", "Key": "nothing"}},
     ]);
-    let answer = txn(&cluster, &wrong).await;
+    let response = txn(&cluster, &failing).await;
     let errors = json!([{"OpIndex": 1, "What": "key \"nothing\" doesn't exist"}]);
-    assert_eq!((answer.status, answer.json()), (409, json!({"Results": null, "Errors": errors})));
+    assert_eq!(
+        (response.status, response.json()),
+        (409, json!({"Results": null, "Errors": errors}))
+    );
     assert_eq!(cluster.get("/v1/kv/b").await.status, 404, "the transaction was rolled back");
 }
 
@@ -122,15 +125,18 @@ async fn txn_enforces_limits() {
     let text = "Value for key \"a\" is too large (150 > 100 bytes)";
     assert_eq!(txn(&cluster, &long).await.error(), (413, text));
     let body = format!("[{}]", " ".repeat(9000));
-    let answer = cluster.put("/v1/txn", &body).await;
-    assert!(answer.status == 413 && answer.body.contains("#txn_max_req_len"), "{answer:?}");
-    for (operation, what) in [
+    let response = cluster.put("/v1/txn", &body).await;
+    assert!(response.status == 413 && response.body.contains("#txn_max_req_len"), "{response:?}");
+    for (operation, message) in [
         (json!({"KV": {"Verb": "fold", "Key": "a"}}), "unknown KV operation: fold"),
         (json!({"KV": {"Verb": "set"}}), "Must provide key"),
         (json!({}), "unknown operation type"),
     ] {
-        let answer = txn(&cluster, &json!([operation])).await;
-        assert_eq!((answer.status, &answer.json()["Errors"][0]["What"]), (409, &json!(what)));
+        let response = txn(&cluster, &json!([operation])).await;
+        assert_eq!(
+            (response.status, &response.json()["Errors"][0]["What"]),
+            (409, &json!(message))
+        );
     }
     let typo = txn(&cluster, &json!([{"KV": {"Verb": "set", "Kee": "a"}}])).await;
     assert!(typo.status == 400 && typo.body.contains("unknown field \"Kee\""), "{typo:?}");

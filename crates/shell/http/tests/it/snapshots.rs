@@ -5,21 +5,21 @@ use std::{collections::BTreeMap, net::TcpListener};
 use futures_util::future::join_all;
 use http::Request;
 use http_body_util::{BodyExt, Full};
-use product_tests::poll::{self, PATIENCE};
+use product_tests::poll::{self, WAIT_TIMEOUT};
 use serde_json::{Value, json};
 
-use crate::{acl::Guarded, cluster::Cluster};
+use crate::{acl::AclCluster, cluster::Cluster};
 
-async fn saved(cluster: &Cluster, token: &str) -> Vec<u8> {
+async fn save_snapshot(cluster: &Cluster, token: &str) -> Vec<u8> {
     let request = Request::get("/v1/snapshot").header("x-consul-token", token);
-    let answer = cluster.api.answer(request.body(Full::default()).unwrap()).await;
-    assert_eq!(answer.status(), 200);
-    assert_eq!(answer.headers()["x-consul-knownleader"], "true");
-    assert!(answer.headers().contains_key("x-consul-index"));
-    answer.into_body().collect().await.unwrap().to_bytes().to_vec()
+    let response = cluster.api.respond(request.body(Full::default()).unwrap()).await;
+    assert_eq!(response.status(), 200);
+    assert_eq!(response.headers()["x-consul-knownleader"], "true");
+    assert!(response.headers().contains_key("x-consul-index"));
+    response.into_body().collect().await.unwrap().to_bytes().to_vec()
 }
 
-async fn restore(cluster: &Cluster, token: &str, archive: Vec<u8>) -> crate::cluster::Answer {
+async fn restore(cluster: &Cluster, token: &str, archive: Vec<u8>) -> crate::cluster::TestResponse {
     let request = Request::put("/v1/snapshot").header("x-consul-token", token);
     cluster.send(request.body(Full::from(archive)).unwrap()).await
 }
@@ -34,7 +34,7 @@ async fn restores_snapshot_into_another_cluster() {
     )
     .await;
     let roots = old.get("/v1/connect/ca/roots").await.json();
-    let archive = saved(&old, "").await;
+    let archive = save_snapshot(&old, "").await;
 
     let new = Cluster::with("node_name = \"new\"").await;
     new.put("/v1/kv/b", "goes").await;
@@ -60,7 +60,7 @@ async fn restores_snapshot_into_another_cluster() {
 }
 
 /// Blocking endpoints, with both existing and absent resources.
-const WAITED_FOR: [&str; 16] = [
+const BLOCKING_PATHS: [&str; 16] = [
     "/v1/kv/gone",
     "/v1/kv/absent",
     "/v1/kv/?recurse",
@@ -82,7 +82,7 @@ const WAITED_FOR: [&str; 16] = [
 #[tokio::test(flavor = "multi_thread")]
 async fn restore_wakes_blocking_queries_with_higher_index() {
     let old = Cluster::with("node_name = \"own\"").await;
-    let archive = saved(&old, "").await;
+    let archive = save_snapshot(&old, "").await;
     let new = Cluster::with("node_name = \"own\"").await;
     let service = json!({"Node": "gone", "Address": "10.0.0.1", "Service": {"Service": "gone"}});
     for number in 0..30 {
@@ -90,19 +90,19 @@ async fn restore_wakes_blocking_queries_with_higher_index() {
     }
     new.put("/v1/catalog/register", &service.to_string()).await;
     new.put("/v1/config", r#"{"Kind": "service-defaults", "Name": "gone"}"#).await;
-    let before = join_all(WAITED_FOR.map(|path| new.get(path))).await;
+    let before = join_all(BLOCKING_PATHS.map(|path| new.get(path))).await;
     assert!(before[0].index() > old.get("/v1/kv/?keys").await.index());
-    let waits = WAITED_FOR.iter().zip(&before).map(async |(path, before)| {
+    let queries = BLOCKING_PATHS.iter().zip(&before).map(async |(path, before)| {
         let separator = if path.contains('?') { '&' } else { '?' };
         let path = format!("{path}{separator}index={}&wait=9m", before.index());
-        tokio::time::timeout(PATIENCE, new.get(&path)).await.map_err(|_| path)
+        tokio::time::timeout(WAIT_TIMEOUT, new.get(&path)).await.map_err(|_| path)
     });
-    let (woken, restored) = tokio::join!(join_all(waits), async {
+    let (woken, restored) = tokio::join!(join_all(queries), async {
         tokio::task::yield_now().await;
         restore(&new, "", archive).await
     });
     assert_eq!(restored.status, 200);
-    for ((path, before), woken) in WAITED_FOR.iter().zip(&before).zip(woken) {
+    for ((path, before), woken) in BLOCKING_PATHS.iter().zip(&before).zip(woken) {
         let woken = woken.unwrap_or_else(|path| panic!("{path} is not woken"));
         assert!(woken.index() > before.index(), "{path}: {woken:?} after {before:?}");
         assert!(new.get(path).await.index() >= woken.index(), "{path}");
@@ -120,7 +120,7 @@ async fn restored_agents_are_failed_members_until_force_leave() {
         let node = json!({"Node": name, "Address": "10.0.0.1", "Service": service, "Check": check});
         assert_eq!(old.put("/v1/catalog/register", &node.to_string()).await.status, 200);
     }
-    let archive = saved(&old, "").await;
+    let archive = save_snapshot(&old, "").await;
 
     let new = Cluster::with("node_name = \"new\"").await;
     let restore = async |grace: &str| {
@@ -134,17 +134,17 @@ async fn restored_agents_are_failed_members_until_force_leave() {
     assert!(warning.starts_with("2 nodes of other agents: kept with all services"), "{warning}");
     let members = async || {
         let members = new.get("/v1/agent/members").await.json();
-        let shown = |row: &Value| json!([row["Name"], row["Status"], row["Tags"]["role"]]);
-        members.as_array().unwrap().iter().map(shown).collect::<Vec<_>>()
+        let summary = |row: &Value| json!([row["Name"], row["Status"], row["Tags"]["role"]]);
+        members.as_array().unwrap().iter().map(summary).collect::<Vec<_>>()
     };
-    let own = json!(["new", 1, "consul"]);
+    let local = json!(["new", 1, "consul"]);
     assert_eq!(
         members().await,
-        [own.clone(), json!(["one", 4, "node"]), json!(["two", 4, "node"])]
+        [local.clone(), json!(["one", 4, "node"]), json!(["two", 4, "node"])]
     );
 
     assert_eq!(new.put("/v1/agent/force-leave/one", "").await.status, 200);
-    assert_eq!(members().await, [own.clone(), json!(["two", 4, "node"])]);
+    assert_eq!(members().await, [local.clone(), json!(["two", 4, "node"])]);
     let instances = new.get("/v1/health/service/web?passing").await.json();
     assert_eq!(
         (instances.as_array().unwrap().len(), &instances[0]["Node"]["Node"]),
@@ -152,9 +152,9 @@ async fn restored_agents_are_failed_members_until_force_leave() {
     );
     let alive = json!({"Node": "two", "SkipNodeUpdate": true,
         "Check": {"CheckID": "serfHealth", "Status": "passing"}});
-    let spoken_for = new.put("/v1/catalog/register", &alive.to_string()).await;
-    assert_eq!(spoken_for.status, 200, "{spoken_for:?}");
-    assert_eq!(members().await, [own]);
+    let registered = new.put("/v1/catalog/register", &alive.to_string()).await;
+    assert_eq!(registered.status, 200, "{registered:?}");
+    assert_eq!(members().await, [local]);
     let instances = new.get("/v1/health/service/web?passing").await.json();
     assert_eq!(instances.as_array().unwrap().len(), 1);
     let again = new.put("/v1/agent/force-leave/one", "").await;
@@ -170,8 +170,8 @@ async fn restore_warns_about_services_missing_from_local_agent() {
         let service = json!({"Name": name}).to_string();
         assert_eq!(old.put("/v1/agent/service/register", &service).await.status, 200);
     }
-    old.eventually("/v1/catalog/services", |answer| answer.json().get("db").is_some()).await;
-    let archive = saved(&old, "").await;
+    old.eventually("/v1/catalog/services", |response| response.json().get("db").is_some()).await;
+    let archive = save_snapshot(&old, "").await;
     let in_place = restore(&old, "", archive.clone()).await;
     assert_eq!(in_place.headers.get("x-consul-warning"), None, "the agent has both services");
 
@@ -187,19 +187,19 @@ async fn restore_warns_about_services_missing_from_local_agent() {
 /// acl/A-42
 #[tokio::test(flavor = "multi_thread")]
 async fn restore_replaces_acl_tokens() {
-    let (old, new) = (Guarded::start().await, Guarded::start().await);
-    let own = async |guarded: &Guarded| {
-        let own = guarded.get("/v1/acl/token/self").await.json();
-        own["SecretID"].as_str().unwrap().to_owned()
+    let (old, new) = (AclCluster::start().await, AclCluster::start().await);
+    let local = async |acl: &AclCluster| {
+        let local = acl.get("/v1/acl/token/self").await.json();
+        local["SecretID"].as_str().unwrap().to_owned()
     };
-    let (old_secret, new_secret) = (own(&old).await, own(&new).await);
+    let (old_secret, new_secret) = (local(&old).await, local(&new).await);
     let key = rcgen::KeyPair::generate().unwrap().public_key_pem();
     for name in ["first", "second"] {
         let config = json!({"JWTValidationPubKeys": [key]});
         old.put("/v1/acl/auth-method", json!({"Name": name, "Type": "jwt", "Config": config}))
             .await;
     }
-    let archive = saved(&old.cluster, &old_secret).await;
+    let archive = save_snapshot(&old.cluster, &old_secret).await;
     let restored = restore(&new.cluster, &new_secret, archive).await;
     assert_eq!((restored.status, &*restored.body), (200, ""));
 
@@ -217,18 +217,18 @@ async fn restore_replaces_acl_tokens() {
 async fn rejects_corrupt_snapshot_without_changes() {
     let cluster = Cluster::with("").await;
     cluster.put("/v1/kv/a", "x").await;
-    let whole = saved(&cluster, "").await;
-    let mut damaged = whole.clone();
-    damaged[whole.len() / 2] ^= 1;
+    let intact = save_snapshot(&cluster, "").await;
+    let mut damaged = intact.clone();
+    damaged[intact.len() / 2] ^= 1;
     let before = cluster.get("/v1/kv/a").await;
     for (archive, text) in [
         (Vec::new(), "not a snapshot archive: it is empty"),
         (b"nope".to_vec(), "not a snapshot archive: it is not compressed with gzip"),
-        (whole[..whole.len() - 9].to_vec(), "the archive is truncated: copy or save it again"),
+        (intact[..intact.len() - 9].to_vec(), "the archive is truncated: copy or save it again"),
         (damaged, "the archive is damaged: it cannot be unpacked; copy or save it again"),
     ] {
-        let refused = restore(&cluster, "", archive).await;
-        assert_eq!(refused.error(), (500, &*format!("nothing was restored: {text}")));
+        let rejected = restore(&cluster, "", archive).await;
+        assert_eq!(rejected.error(), (500, &*format!("nothing was restored: {text}")));
     }
     let stale = cluster.put("/v1/snapshot?stale", "").await;
     assert_eq!(stale.error(), (500, "stale not allowed for restore"));
@@ -240,7 +240,7 @@ async fn rejects_corrupt_snapshot_without_changes() {
 const TOKEN: &str = "5e11f00d-0000-4000-8000-00000000c0de";
 
 /// Path prefixes that are not compared: unsupported or agent-specific data.
-const PASSED_OVER: [&str; 7] = [
+const SKIPPED_PATHS: [&str; 7] = [
     "/v1/operator/",
     "/v1/status/peers",
     "/v1/agent/services",
@@ -251,23 +251,24 @@ const PASSED_OVER: [&str; 7] = [
 ];
 
 /// Fields that are not compared: runtime state and implementation-specific values.
-const LIVE: [&str; 5] = ["State", "StreamStatus", "Hash", "Locality", "SkipNodeUpdate"];
+const VOLATILE_FIELDS: [&str; 5] = ["State", "StreamStatus", "Hash", "Locality", "SkipNodeUpdate"];
 
 /// Normalizes a response by dropping volatile data and sorting lists.
-fn content(value: &Value) -> Value {
+fn normalize(value: &Value) -> Value {
     match value {
         Value::Object(fields) => {
-            let kept = fields.iter().filter(|(name, _)| !LIVE.contains(&&***name));
-            let kept: BTreeMap<_, _> = kept.map(|(name, value)| (name, content(value))).collect();
-            json!(kept)
+            let retained = fields.iter().filter(|(name, _)| !VOLATILE_FIELDS.contains(&&***name));
+            let retained: BTreeMap<_, _> =
+                retained.map(|(name, value)| (name, normalize(value))).collect();
+            json!(retained)
         }
         Value::Array(items) => {
             // Skip the new server's node, and expiring tokens and inactive roots, which depend on
             // the date.
-            let ends =
+            let expires =
                 |item: &Value| item.get("ExpirationTime").is_some() || item["Active"] == false;
-            let is_kept = |item: &&Value| item["Node"] != "own" && !ends(item);
-            let mut items: Vec<Value> = items.iter().filter(is_kept).map(content).collect();
+            let is_compared = |item: &&Value| item["Node"] != "own" && !expires(item);
+            let mut items: Vec<Value> = items.iter().filter(is_compared).map(normalize).collect();
             items.sort_by_key(Value::to_string);
             items.into()
         }
@@ -278,48 +279,53 @@ fn content(value: &Value) -> Value {
 #[tokio::test(flavor = "multi_thread")]
 async fn consul_snapshot_reproduces_recorded_responses() {
     let archives = concat!(env!("CARGO_MANIFEST_DIR"), "/../../pure/state/tests/archives");
-    let answers = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/archives");
-    let mut wrong = Vec::new();
+    let recordings = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/archives");
+    let mut mismatches = Vec::new();
     // Two snapshots dial their peers on these ports. Hold them so that no other process is
     // contacted.
-    let hold = |port: u16| poll::until(PATIENCE, || TcpListener::bind(("127.0.0.1", port)));
-    let _peers = product_tests::ports::ARCHIVED.map(|port| hold(port).unwrap());
+    let hold = |port: u16| poll::until(WAIT_TIMEOUT, || TcpListener::bind(("127.0.0.1", port)));
+    let _peers = product_tests::ports::ARCHIVE_PORTS.map(|port| hold(port).unwrap());
     for name in ["1.16-accepts", "1.16-dials", "1.22-accepts", "1.22-dials"] {
         let datacenter = if name.ends_with("accepts") { "amber" } else { "basalt" };
         let cluster = Cluster::with_token(datacenter, TOKEN).await;
-        let ask = async |method: &str, path: &str, body: Vec<u8>| {
+        let send = async |method: &str, path: &str, body: Vec<u8>| {
             let request = Request::builder().method(method).uri(path);
             let request = request.header("x-consul-token", TOKEN).body(Full::from(body)).unwrap();
             cluster.send(request).await
         };
         let archive = std::fs::read(format!("{archives}/{name}.snap")).unwrap();
-        let restored = ask("PUT", "/v1/snapshot", archive).await;
+        let restored = send("PUT", "/v1/snapshot", archive).await;
         assert_eq!(restored.status, 200, "{restored:?}");
-        let before = std::fs::read_to_string(format!("{answers}/{name}.json")).unwrap();
+        let before = std::fs::read_to_string(format!("{recordings}/{name}.json")).unwrap();
         let before: Value = serde_json::from_str(&before).unwrap();
         for (path, before) in before["answers"].as_object().unwrap() {
-            let is_passed_over = PASSED_OVER.iter().any(|part| path.starts_with(part));
-            if is_passed_over || before["status"] != 200 {
+            let is_skipped = SKIPPED_PATHS.iter().any(|part| path.starts_with(part));
+            if is_skipped || before["status"] != 200 {
                 continue;
             }
-            let now = ask("GET", path, Vec::new()).await;
+            let now = send("GET", path, Vec::new()).await;
             let mut body = if now.status == 200 { now.json() } else { json!(now.body) };
             // Pruning an old root bumps the CA configuration's index.
             if now.status == 200 && path == "/v1/connect/ca/configuration" {
                 assert!(body["ModifyIndex"].as_u64() >= before["body"]["ModifyIndex"].as_u64());
                 body["ModifyIndex"] = before["body"]["ModifyIndex"].clone();
             }
-            if content(&body) != content(&before["body"]) {
-                wrong.push(format!(
+            if normalize(&body) != normalize(&before["body"]) {
+                mismatches.push(format!(
                     "{name} {path}: {} instead of {}",
-                    content(&body),
+                    normalize(&body),
                     before["body"]
                 ));
             }
         }
         cluster.agent.shutdown().await;
     }
-    assert!(wrong.is_empty(), "{} responses differ:\n{}", wrong.len(), wrong.join("\n"));
+    assert!(
+        mismatches.is_empty(),
+        "{} responses differ:\n{}",
+        mismatches.len(),
+        mismatches.join("\n")
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -332,8 +338,8 @@ async fn restored_acceptor_is_failing_and_unused_token_is_pending() {
     {
         let read = cluster.get(&format!("/v1/peering/{name}?token={TOKEN}")).await;
         assert_eq!(read.json()["State"], state, "{name}");
-        let told = cluster.get(&format!("/v1/peering/doctor/{name}?token={TOKEN}")).await;
-        assert!(told.body.to_lowercase().contains(&format!("\"{verdict}\"")), "{told:?}");
+        let diagnosis = cluster.get(&format!("/v1/peering/doctor/{name}?token={TOKEN}")).await;
+        assert!(diagnosis.body.to_lowercase().contains(&format!("\"{verdict}\"")), "{diagnosis:?}");
     }
     cluster.agent.shutdown().await;
 }

@@ -1,6 +1,6 @@
 //! Metric names that dashboards read: Consul's, those of earlier releases, and Datadog's.
 
-use product_tests::poll::PATIENCE;
+use product_tests::poll::WAIT_TIMEOUT;
 use tokio::{net::UnixDatagram, time::timeout};
 
 use crate::cluster::Cluster;
@@ -9,9 +9,9 @@ const PROMETHEUS: &str = "/v1/agent/metrics?format=prometheus";
 
 /// Returns the values of all series of a metric.
 fn values(page: &str, name: &str) -> Vec<f64> {
-    let of_name = |line: &&str| line.split(['{', ' ']).next() == Some(name);
+    let has_name = |line: &&str| line.split(['{', ' ']).next() == Some(name);
     page.lines()
-        .filter(of_name)
+        .filter(has_name)
         .map(|line| line.rsplit(' ').next().unwrap().parse().unwrap())
         .collect()
 }
@@ -67,7 +67,7 @@ async fn gauge_names_are_stable_with_and_without_hostname() {
         for name in ["consul_raft_applied_index", "consul_raft_last_index"] {
             assert_eq!(values(&page, name).len(), 1, "{name}:\n{page}");
         }
-        let count = |ending: &str| json.matches(&format!(".{ending}\"")).count();
+        let count = |suffix: &str| json.matches(&format!(".{suffix}\"")).count();
         let expected = if disable { [2, 2, 1] } else { [1, 1, 2] };
         assert_eq!(
             ["runtime.alloc_bytes", "runtime.num_goroutines", "state.nodes"].map(count),
@@ -92,7 +92,7 @@ async fn dogstatsd_unix_socket_gets_gauges_without_hostname() {
     let cluster = Cluster::with(&settings).await;
     let mut packet = vec![0; 2_000];
     let line = loop {
-        let length = timeout(PATIENCE, daemon.recv(&mut packet)).await.unwrap().unwrap();
+        let length = timeout(WAIT_TIMEOUT, daemon.recv(&mut packet)).await.unwrap().unwrap();
         let text = String::from_utf8_lossy(&packet[..length]);
         if let Some(line) = text.lines().find(|line| line.contains("runtime.alloc_bytes")) {
             break line.to_owned();

@@ -5,21 +5,21 @@ use http::Request;
 use http_body_util::Full;
 use serde_json::{Value, json};
 
-use crate::cluster::{Answer, Cluster};
+use crate::cluster::{Cluster, TestResponse};
 
 #[tokio::test]
 async fn partition_and_namespace_fields_round_trip() {
     let cluster = Cluster::with("").await;
-    fine(&cluster.put("/v1/partition", r#"{"Name":"ops","DisableGossip":true}"#).await);
+    assert_ok(&cluster.put("/v1/partition", r#"{"Name":"ops","DisableGossip":true}"#).await);
     assert_eq!(cluster.get("/v1/partition/ops").await.json()["DisableGossip"], true);
     let body = r#"{"Name":"blue","ACLs":{"PolicyDefaults":[{"Name":"readers"}]}}"#;
-    fine(&cluster.put("/v1/namespace", body).await);
+    assert_ok(&cluster.put("/v1/namespace", body).await);
     let blue = cluster.get("/v1/namespace/blue").await.json();
     assert_eq!(blue["ACLs"], json!({"PolicyDefaults": [{"Name": "readers"}]}));
 }
 
 /// Starts a cluster with the partition `team`, and a namespace `blue` in both `team` and `default`.
-async fn divided() -> Cluster {
+async fn multi_tenant_cluster() -> Cluster {
     let cluster = Cluster::with("").await;
     let created = cluster.put("/v1/partition", r#"{"Name":"Team","Description":"a team"}"#).await;
     assert_eq!(created.status, 200, "{created:?}");
@@ -38,25 +38,25 @@ async fn divided() -> Cluster {
     cluster
 }
 
-fn fine(answer: &Answer) {
-    assert_eq!(answer.status, 200, "{answer:?}");
+fn assert_ok(response: &TestResponse) {
+    assert_eq!(response.status, 200, "{response:?}");
 }
 
-fn refused(answer: &Answer, parts: &[&str]) {
-    assert_eq!(answer.status, 400, "{answer:?}");
-    assert!(parts.iter().all(|part| answer.body.contains(part)), "{parts:?}: {answer:?}");
+fn assert_rejected(response: &TestResponse, parts: &[&str]) {
+    assert_eq!(response.status, 400, "{response:?}");
+    assert!(parts.iter().all(|part| response.body.contains(part)), "{parts:?}: {response:?}");
 }
 
-async fn with_header(cluster: &Cluster, path: &str, header: (&str, &str)) -> Answer {
+async fn with_header(cluster: &Cluster, path: &str, header: (&str, &str)) -> TestResponse {
     let request = Request::builder().uri(path).header(header.0, header.1);
     cluster.send(request.body(Full::new(Bytes::new())).unwrap()).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn partition_and_namespace_crud() {
-    let cluster = divided().await;
-    let names = |answer: &Answer| -> Vec<String> {
-        let rows = answer.json();
+    let cluster = multi_tenant_cluster().await;
+    let names = |response: &TestResponse| -> Vec<String> {
+        let rows = response.json();
         rows.as_array()
             .unwrap()
             .iter()
@@ -75,18 +75,27 @@ async fn partition_and_namespace_crud() {
         assert!(absent.index() > 0);
     }
 
-    refused(&cluster.put("/v1/partition", r#"{"Name":"team"}"#).await, &["already exists"]);
-    refused(&cluster.put("/v1/partition", r#"{"Name":"a.b"}"#).await, &["invalid partition name"]);
-    refused(&cluster.put("/v1/namespace", r#"{"Name":"*"}"#).await, &["invalid namespace name"]);
-    refused(
+    assert_rejected(&cluster.put("/v1/partition", r#"{"Name":"team"}"#).await, &["already exists"]);
+    assert_rejected(
+        &cluster.put("/v1/partition", r#"{"Name":"a.b"}"#).await,
+        &["invalid partition name"],
+    );
+    assert_rejected(
+        &cluster.put("/v1/namespace", r#"{"Name":"*"}"#).await,
+        &["invalid namespace name"],
+    );
+    assert_rejected(
         &cluster.put("/v1/partition/team", r#"{"Name":"other"}"#).await,
         &["\"other\"", "\"team\""],
     );
-    refused(&cluster.put("/v1/partition", r#"{"Name":"x","Nope":1}"#).await, &["unknown field"]);
-    refused(&cluster.call("DELETE", "/v1/partition/default", "").await, &["built in"]);
-    let elsewhere = r#"{"Name":"red","Partition":"absent"}"#;
-    refused(
-        &cluster.put("/v1/namespace", elsewhere).await,
+    assert_rejected(
+        &cluster.put("/v1/partition", r#"{"Name":"x","Nope":1}"#).await,
+        &["unknown field"],
+    );
+    assert_rejected(&cluster.call("DELETE", "/v1/partition/default", "").await, &["built in"]);
+    let other_partition = r#"{"Name":"red","Partition":"absent"}"#;
+    assert_rejected(
+        &cluster.put("/v1/namespace", other_partition).await,
         &["Invalid body: \"Partition\"", "\"absent\" does not exist"],
     );
 
@@ -95,32 +104,38 @@ async fn partition_and_namespace_crud() {
     let path = format!("/v1/partitions?index={}&wait=10s", partitions.index());
     assert!(cluster.get(&path).await.index() > partitions.index());
 
-    fine(&cluster.put("/v1/kv/a?partition=team&ns=blue", "1").await);
-    fine(&cluster.put("/v1/kv/a?partition=team", "1").await);
-    fine(&cluster.call("DELETE", "/v1/namespace/blue?partition=team", "").await);
-    cluster.eventually("/v1/namespace/blue?partition=team", |answer| answer.status == 404).await;
-    refused(
+    assert_ok(&cluster.put("/v1/kv/a?partition=team&ns=blue", "1").await);
+    assert_ok(&cluster.put("/v1/kv/a?partition=team", "1").await);
+    assert_ok(&cluster.call("DELETE", "/v1/namespace/blue?partition=team", "").await);
+    cluster
+        .eventually("/v1/namespace/blue?partition=team", |response| response.status == 404)
+        .await;
+    assert_rejected(
         &cluster.get("/v1/kv/a?partition=team&ns=blue").await,
         &["namespace \"blue\" does not exist"],
     );
-    fine(&cluster.get("/v1/kv/a?partition=team").await);
-    fine(&cluster.call("DELETE", "/v1/partition/team", "").await);
-    cluster.eventually("/v1/partition/team", |answer| answer.status == 404).await;
-    fine(&cluster.put("/v1/partition", r#"{"Name":"team"}"#).await);
-    assert_eq!(cluster.get("/v1/kv/a?partition=team").await.status, 404, "a recreated partition is empty");
+    assert_ok(&cluster.get("/v1/kv/a?partition=team").await);
+    assert_ok(&cluster.call("DELETE", "/v1/partition/team", "").await);
+    cluster.eventually("/v1/partition/team", |response| response.status == 404).await;
+    assert_ok(&cluster.put("/v1/partition", r#"{"Name":"team"}"#).await);
+    assert_eq!(
+        cluster.get("/v1/kv/a?partition=team").await.status,
+        404,
+        "a recreated partition is empty"
+    );
     cluster.agent.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rejects_conflicting_or_unknown_tenancy() {
-    let cluster = divided().await;
+    let cluster = multi_tenant_cluster().await;
     let both = with_header(
         &cluster,
         "/v1/catalog/services?partition=team",
         ("X-Consul-Partition", "default"),
     )
     .await;
-    refused(&both, &["\"team\"", "\"default\"", "\"partition\"", "\"X-Consul-Partition\""]);
+    assert_rejected(&both, &["\"team\"", "\"default\"", "\"partition\"", "\"X-Consul-Partition\""]);
     let agreeing = with_header(
         &cluster,
         "/v1/catalog/services?partition=team",
@@ -129,32 +144,38 @@ async fn rejects_conflicting_or_unknown_tenancy() {
     .await;
     assert_eq!((agreeing.status, agreeing.json()), (200, json!({})));
     let header = with_header(&cluster, "/v1/catalog/nodes", ("X-Consul-Namespace", "a")).await;
-    refused(
+    assert_rejected(
         &header,
         &["Invalid header: \"X-Consul-Namespace\"", "consul namespace create -name a"],
     );
-    refused(&cluster.get("/v1/catalog/nodes?partition=*").await, &["this needs the name of one"]);
+    assert_rejected(
+        &cluster.get("/v1/catalog/nodes?partition=*").await,
+        &["this needs the name of one"],
+    );
     let hint = "consul namespace create -name a -partition team";
-    refused(
+    assert_rejected(
         &cluster.get("/v1/kv/x?partition=team&ns=a").await,
         &["Invalid query parameter: \"ns\"", hint],
     );
 
     let web = r#"{"Node":"n","Address":"10.0.0.1","Partition":"team","Service":{"Service":"web"}}"#;
-    refused(
+    assert_rejected(
         &cluster.put("/v1/catalog/register?partition=default", web).await,
         &["\"team\"", "\"default\""],
     );
     let mixed =
         r#"{"Node":"n","Address":"10.0.0.1","Service":{"Service":"web","Namespace":"blue"}}"#;
-    refused(&cluster.put("/v1/catalog/register?ns=default", mixed).await, &["\"blue\"", "\"ns\""]);
+    assert_rejected(
+        &cluster.put("/v1/catalog/register?ns=default", mixed).await,
+        &["\"blue\"", "\"ns\""],
+    );
     let entry = r#"{"Kind":"service-defaults","Name":"web","Partition":"team"}"#;
-    refused(
+    assert_rejected(
         &cluster.put("/v1/config?partition=default", entry).await,
         &["\"team\"", "\"default\""],
     );
     let token = r#"{"PeerName":"east","Partition":"absent"}"#;
-    refused(
+    assert_rejected(
         &cluster.call("POST", "/v1/peering/token", token).await,
         &["\"absent\" does not exist"],
     );
@@ -190,62 +211,64 @@ async fn rejects_conflicting_or_unknown_tenancy() {
         "/v1/agent/services",
         "/v1/agent/checks",
     ] {
-        let and = if path.contains('?') { '&' } else { '?' };
-        let answer = cluster.get(&format!("{path}{and}partition=absent")).await;
-        refused(&answer, &["partition", "\"absent\""]);
+        let separator = if path.contains('?') { '&' } else { '?' };
+        let response = cluster.get(&format!("{path}{separator}partition=absent")).await;
+        assert_rejected(&response, &["partition", "\"absent\""]);
     }
-    fine(&cluster.get("/v1/health/service/web?ns=absent&peer=east").await);
+    assert_ok(&cluster.get("/v1/health/service/web?ns=absent&peer=east").await);
     let written = "/v1/agent/service/register?ns=absent&peer=east";
-    refused(&cluster.put(written, r#"{"Name":"web"}"#).await, &["namespace", "\"absent\""]);
+    assert_rejected(&cluster.put(written, r#"{"Name":"web"}"#).await, &["namespace", "\"absent\""]);
     for path in [
         "/v1/kv/a?ns=*",
         "/v1/catalog/service/web?ns=*",
         "/v1/health/service/web?ns=*",
         "/v1/config/service-defaults/web?ns=*",
     ] {
-        refused(&cluster.get(path).await, &["stands for all namespaces"]);
+        assert_rejected(&cluster.get(path).await, &["stands for all namespaces"]);
     }
     cluster.agent.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn same_named_resources_are_isolated_by_tenancy() {
-    let cluster = divided().await;
-    let places = ["", "?ns=blue", "?partition=team", "?partition=team&ns=blue"];
-    for (number, place) in places.iter().enumerate() {
+    let cluster = multi_tenant_cluster().await;
+    let tenancies = ["", "?ns=blue", "?partition=team", "?partition=team&ns=blue"];
+    for (number, tenancy) in tenancies.iter().enumerate() {
         let number = number + 1;
         let registration = json!({
             "Node": format!("n{number}"), "Address": "10.0.0.1",
             "Service": {"ID": "web", "Service": "web", "Port": number, "Tags": [format!("t{number}")]},
             "Checks": [{"CheckID": "alive", "Name": "alive", "Status": "passing", "ServiceID": "web"}],
         });
-        fine(
-            &cluster.put(&format!("/v1/catalog/register{place}"), &registration.to_string()).await,
+        assert_ok(
+            &cluster
+                .put(&format!("/v1/catalog/register{tenancy}"), &registration.to_string())
+                .await,
         );
-        fine(&cluster.put(&format!("/v1/kv/key{place}"), &number.to_string()).await);
+        assert_ok(&cluster.put(&format!("/v1/kv/key{tenancy}"), &number.to_string()).await);
         let entry = json!({"Kind": "service-defaults", "Name": "web", "Meta": {"number": number.to_string()}});
-        fine(&cluster.put(&format!("/v1/config{place}"), &entry.to_string()).await);
+        assert_ok(&cluster.put(&format!("/v1/config{tenancy}"), &entry.to_string()).await);
     }
-    for (number, place) in places.iter().enumerate() {
+    for (number, tenancy) in tenancies.iter().enumerate() {
         let number = number + 1;
-        let at = |path: &str| format!("{path}{place}");
+        let at = |path: &str| format!("{path}{tenancy}");
         let rows = cluster.get(&at("/v1/catalog/service/web")).await.json();
         assert_eq!(
             (rows.as_array().unwrap().len(), &rows[0]["ServicePort"]),
             (1, &json!(number)),
-            "{place}"
+            "{tenancy}"
         );
         let health = cluster.get(&at("/v1/health/service/web")).await.json();
         assert_eq!(
             (health.as_array().unwrap().len(), &health[0]["Checks"][0]["CheckID"]),
             (1, &json!("alive"))
         );
-        let named =
+        let field =
             |row: &Value, key: &str| row.get(key).and_then(Value::as_str).map(str::to_owned);
-        let partition = place.contains("team").then(|| "team".to_owned());
-        let namespace = place.contains("blue").then(|| "blue".to_owned());
+        let partition = tenancy.contains("team").then(|| "team".to_owned());
+        let namespace = tenancy.contains("blue").then(|| "blue".to_owned());
         assert_eq!(
-            (named(&rows[0], "Partition"), named(&rows[0], "Namespace")),
+            (field(&rows[0], "Partition"), field(&rows[0], "Namespace")),
             (partition.clone(), namespace.clone())
         );
         assert_eq!(
@@ -254,7 +277,7 @@ async fn same_named_resources_are_isolated_by_tenancy() {
         );
         let key = cluster.get(&at("/v1/kv/key")).await.json();
         assert_eq!(
-            (named(&key[0], "Partition"), named(&key[0], "Namespace")),
+            (field(&key[0], "Partition"), field(&key[0], "Namespace")),
             (partition, namespace)
         );
         let entry = cluster.get(&at("/v1/config/service-defaults/web")).await.json();
@@ -262,7 +285,7 @@ async fn same_named_resources_are_isolated_by_tenancy() {
         let ui = cluster.get(&at("/v1/internal/ui/services")).await.json();
         let web: Vec<&Value> =
             ui.as_array().unwrap().iter().filter(|row| row["Name"] == "web").collect();
-        assert_eq!((web.len(), &web[0]["InstanceCount"]), (1, &json!(1)), "{place}");
+        assert_eq!((web.len(), &web[0]["InstanceCount"]), (1, &json!(1)), "{tenancy}");
     }
 
     // Nodes belong to a partition, and all its namespaces share them.
@@ -279,7 +302,7 @@ async fn same_named_resources_are_isolated_by_tenancy() {
     assert_eq!(ui.as_array().unwrap().len(), 2, "one row for each namespace: {ui}");
 
     let gone = r#"{"Node":"n4","ServiceID":"web"}"#;
-    fine(&cluster.put("/v1/catalog/deregister?partition=team", gone).await);
+    assert_ok(&cluster.put("/v1/catalog/deregister?partition=team", gone).await);
     assert_eq!(
         cluster
             .get("/v1/catalog/service/web?partition=team&ns=blue")
@@ -290,12 +313,12 @@ async fn same_named_resources_are_isolated_by_tenancy() {
             .len(),
         1
     );
-    fine(&cluster.put("/v1/catalog/deregister?partition=team&ns=blue", gone).await);
+    assert_ok(&cluster.put("/v1/catalog/deregister?partition=team&ns=blue", gone).await);
     assert_eq!(
         cluster.get("/v1/catalog/service/web?partition=team&ns=blue").await.json(),
         json!([])
     );
-    fine(&cluster.call("DELETE", "/v1/kv/?recurse&partition=team", "").await);
+    assert_ok(&cluster.call("DELETE", "/v1/kv/?recurse&partition=team", "").await);
     assert_eq!(cluster.get("/v1/kv/key?partition=team").await.status, 404);
     assert_eq!(cluster.get("/v1/kv/key?partition=team&ns=blue").await.status, 200);
     cluster.agent.shutdown().await;
@@ -303,12 +326,14 @@ async fn same_named_resources_are_isolated_by_tenancy() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn intentions_are_scoped_by_tenancy() {
-    let cluster = divided().await;
+    let cluster = multi_tenant_cluster().await;
     let exact = "/v1/connect/intentions/exact?source=web&destination=db";
     let in_team = "/v1/connect/intentions/exact?source=team/default/web&destination=team/blue/db";
-    fine(&cluster.put(exact, r#"{"Action":"deny"}"#).await);
-    fine(&cluster.put(in_team, r#"{"Action":"deny"}"#).await);
-    fine(&cluster.put(&format!("{exact}&partition=team&ns=blue"), r#"{"Action":"allow"}"#).await);
+    assert_ok(&cluster.put(exact, r#"{"Action":"deny"}"#).await);
+    assert_ok(&cluster.put(in_team, r#"{"Action":"deny"}"#).await);
+    assert_ok(
+        &cluster.put(&format!("{exact}&partition=team&ns=blue"), r#"{"Action":"allow"}"#).await,
+    );
 
     let plain = cluster.get(exact).await.json();
     assert_eq!((&plain["SourceNS"], plain.get("SourcePartition")), (&json!("default"), None));
@@ -321,9 +346,9 @@ async fn intentions_are_scoped_by_tenancy() {
     let entry = cluster.get("/v1/config/service-intentions/db?partition=team&ns=blue").await.json();
     assert_eq!(entry["Sources"].as_array().unwrap().len(), 2);
 
-    let check = |source: &str, destination: &str, place: &str| {
+    let check = |source: &str, destination: &str, tenancy: &str| {
         let path = format!(
-            "/v1/connect/intentions/check?source={source}&destination={destination}{place}"
+            "/v1/connect/intentions/check?source={source}&destination={destination}{tenancy}"
         );
         let cluster = &cluster;
         async move { cluster.get(&path).await.json()["Allowed"].as_bool() }
@@ -339,11 +364,11 @@ async fn intentions_are_scoped_by_tenancy() {
     assert_eq!(matched["team/blue/db"].as_array().unwrap().len(), 2);
     let matched = cluster.get("/v1/connect/intentions/match?by=source&name=web").await.json();
     assert_eq!(matched["web"].as_array().unwrap().len(), 1);
-    let listed = |place: &'static str| {
+    let listed = |tenancy: &'static str| {
         let cluster = &cluster;
         async move {
             cluster
-                .get(&format!("/v1/connect/intentions{place}"))
+                .get(&format!("/v1/connect/intentions{tenancy}"))
                 .await
                 .json()
                 .as_array()
@@ -353,13 +378,13 @@ async fn intentions_are_scoped_by_tenancy() {
     };
     assert_eq!((listed("").await, listed("?partition=team").await), (1, 0));
     assert_eq!(listed("?partition=team&ns=*").await, 2);
-    refused(
+    assert_rejected(
         &cluster.put("/v1/connect/intentions/exact?source=web&destination=red/db", "{}").await,
         &["\"destination\"", "\"red\""],
     );
-    let differs = r#"{"Action":"allow","SourceNS":"blue"}"#;
-    refused(&cluster.put(exact, differs).await, &["SourceNS", "\"blue\""]);
-    fine(&cluster.call("DELETE", in_team, "").await);
+    let mismatched = r#"{"Action":"allow","SourceNS":"blue"}"#;
+    assert_rejected(&cluster.put(exact, mismatched).await, &["SourceNS", "\"blue\""]);
+    assert_ok(&cluster.call("DELETE", in_team, "").await);
     assert_eq!(cluster.get(in_team).await.status, 404);
     assert_eq!(cluster.get(exact).await.status, 200);
     cluster.agent.shutdown().await;
@@ -367,35 +392,36 @@ async fn intentions_are_scoped_by_tenancy() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn agent_allows_same_service_id_in_several_namespaces() {
-    let cluster = divided().await;
-    for place in ["", "?ns=blue"] {
+    let cluster = multi_tenant_cluster().await;
+    for tenancy in ["", "?ns=blue"] {
         let service =
             r#"{"ID":"w","Name":"web","Check":{"CheckID":"beat","TTL":"10m","Status":"passing"}}"#;
-        fine(&cluster.put(&format!("/v1/agent/service/register{place}"), service).await);
+        assert_ok(&cluster.put(&format!("/v1/agent/service/register{tenancy}"), service).await);
     }
     assert_eq!(cluster.get("/v1/agent/service/w?ns=blue").await.json()["Namespace"], "blue");
     let all = cluster.get("/v1/agent/services?ns=*").await.json();
     assert_eq!(all.as_object().unwrap().keys().collect::<Vec<_>>(), ["blue/w", "w"]);
-    fine(&cluster.put("/v1/agent/check/fail/beat?ns=blue", "").await);
+    assert_ok(&cluster.put("/v1/agent/check/fail/beat?ns=blue", "").await);
     assert_eq!(cluster.get("/v1/agent/health/service/id/w?ns=blue").await.status, 503);
     assert_eq!(cluster.get("/v1/agent/health/service/id/w").await.status, 200);
-    let status = |place: &'static str| {
+    let status = |tenancy: &'static str| {
         let cluster = &cluster;
         async move {
-            cluster.get(&format!("/v1/health/checks/web{place}")).await.json()[0]["Status"].clone()
+            cluster.get(&format!("/v1/health/checks/web{tenancy}")).await.json()[0]["Status"]
+                .clone()
         }
     };
     assert_eq!((status("").await, status("?ns=blue").await), (json!("passing"), json!("critical")));
-    fine(&cluster.put("/v1/agent/service/deregister/w?ns=blue", "").await);
+    assert_ok(&cluster.put("/v1/agent/service/deregister/w?ns=blue", "").await);
     assert_eq!(cluster.get("/v1/agent/service/w?ns=blue").await.status, 404);
     assert_eq!(cluster.get("/v1/agent/service/w").await.status, 200);
-    refused(
+    assert_rejected(
         &cluster.get("/v1/agent/services?partition=team").await,
         &["this agent is in partition \"default\""],
     );
-    let elsewhere = r#"{"Name":"web","Partition":"team"}"#;
-    refused(
-        &cluster.put("/v1/agent/service/register", elsewhere).await,
+    let other_partition = r#"{"Name":"web","Partition":"team"}"#;
+    assert_rejected(
+        &cluster.put("/v1/agent/service/register", other_partition).await,
         &["this agent is in partition"],
     );
     cluster.agent.shutdown().await;
@@ -403,27 +429,29 @@ async fn agent_allows_same_service_id_in_several_namespaces() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn peerings_belong_to_a_partition() {
-    let alpha = divided().await;
+    let alpha = multi_tenant_cluster().await;
     let mut beta = Cluster::recorded("beta").await;
-    beta.knows(&alpha);
-    for place in ["", "?partition=team"] {
+    beta.map_ports_of(&alpha);
+    for tenancy in ["", "?partition=team"] {
         let registration = json!({
             "Node": "n", "Address": "10.0.0.1",
-            "Service": {"ID": "web", "Service": "web", "Port": if place.is_empty() { 1 } else { 2 }},
+            "Service": {"ID": "web", "Service": "web", "Port": if tenancy.is_empty() { 1 } else { 2 }},
         });
-        fine(&alpha.put(&format!("/v1/catalog/register{place}"), &registration.to_string()).await);
+        assert_ok(
+            &alpha.put(&format!("/v1/catalog/register{tenancy}"), &registration.to_string()).await,
+        );
         let entry = json!({"Kind": "exported-services",
             "Services": [{"Name": "web", "Consumers": [{"Peer": "west"}]}]});
-        fine(&alpha.put(&format!("/v1/config{place}"), &entry.to_string()).await);
+        assert_ok(&alpha.put(&format!("/v1/config{tenancy}"), &entry.to_string()).await);
     }
     let token =
         alpha.call("POST", "/v1/peering/token", r#"{"PeerName":"west","Partition":"team"}"#).await;
-    fine(&token);
-    fine(&beta.put("/v1/partition", r#"{"Name":"shop"}"#).await);
+    assert_ok(&token);
+    assert_ok(&beta.put("/v1/partition", r#"{"Name":"shop"}"#).await);
     let body = json!({"PeerName": "east", "PeeringToken": token.json()["PeeringToken"], "Partition": "shop"});
-    fine(&beta.call("POST", "/v1/peering/establish", &body.to_string()).await);
+    assert_ok(&beta.call("POST", "/v1/peering/establish", &body.to_string()).await);
     let web = "/v1/health/service/web?peer=east&partition=shop";
-    let found = beta.eventually(web, |answer| answer.body.contains("web")).await;
+    let found = beta.eventually(web, |response| response.body.contains("web")).await;
     let rows = found.json();
     assert_eq!((rows.as_array().unwrap().len(), &rows[0]["Service"]["Port"]), (1, &json!(2)));
     assert_eq!(found.headers["x-consul-peer-state"], "ACTIVE");
@@ -436,9 +464,9 @@ async fn peerings_belong_to_a_partition() {
     let read = alpha.get("/v1/peering/west?partition=team").await.json();
     assert_eq!((&read["Name"], &read["Partition"]), (&json!("west"), &json!("team")));
     let counts = [("", 0), ("?partition=team", 1)];
-    for (place, count) in counts {
-        let rows = alpha.get(&format!("/v1/peerings{place}")).await.json();
-        assert_eq!(rows.as_array().unwrap().len(), count, "{place}");
+    for (tenancy, count) in counts {
+        let rows = alpha.get(&format!("/v1/peerings{tenancy}")).await.json();
+        assert_eq!(rows.as_array().unwrap().len(), count, "{tenancy}");
     }
     let exported = alpha.get("/v1/exported-services?partition=team").await.json();
     assert_eq!(
@@ -446,10 +474,10 @@ async fn peerings_belong_to_a_partition() {
         (&json!("web"), &json!("team"))
     );
 
-    fine(&alpha.call("DELETE", "/v1/peering/west", "").await);
+    assert_ok(&alpha.call("DELETE", "/v1/peering/west", "").await);
     assert_eq!(alpha.get("/v1/peering/west?partition=team").await.status, 200);
-    fine(&alpha.call("DELETE", "/v1/peering/west?partition=team", "").await);
-    alpha.eventually("/v1/peering/west?partition=team", |answer| answer.status == 404).await;
+    assert_ok(&alpha.call("DELETE", "/v1/peering/west?partition=team", "").await);
+    alpha.eventually("/v1/peering/west?partition=team", |response| response.status == 404).await;
     alpha.agent.shutdown().await;
     beta.agent.shutdown().await;
 }
@@ -457,17 +485,22 @@ async fn peerings_belong_to_a_partition() {
 #[tokio::test(flavor = "multi_thread")]
 async fn partition_defaults_to_agent_partition() {
     let cluster = Cluster::with("partition = \"Team\"").await;
-    refused(&cluster.get("/v1/catalog/services").await, &["own partition \"team\" does not exist"]);
-    fine(&cluster.put("/v1/partition", r#"{"Name":"team"}"#).await);
+    assert_rejected(
+        &cluster.get("/v1/catalog/services").await,
+        &["own partition \"team\" does not exist"],
+    );
+    assert_ok(&cluster.put("/v1/partition", r#"{"Name":"team"}"#).await);
     assert_eq!(cluster.put("/v1/kv/a", "1").await.json(), json!(true));
     assert_eq!(cluster.get("/v1/kv/a?partition=default").await.status, 404);
     assert_eq!(cluster.get("/v1/kv/a?partition=team").await.json()[0]["Partition"], "team");
-    fine(&cluster.put("/v1/agent/service/register", r#"{"Name":"web","Partition":"team"}"#).await);
-    cluster.eventually("/v1/catalog/service/web", |answer| answer.body.contains("web")).await;
+    assert_ok(
+        &cluster.put("/v1/agent/service/register", r#"{"Name":"web","Partition":"team"}"#).await,
+    );
+    cluster.eventually("/v1/catalog/service/web", |response| response.body.contains("web")).await;
     assert_eq!(cluster.get("/v1/catalog/service/web?partition=default").await.json(), json!([]));
     let entry = json!({"Kind": "exported-services",
         "Services": [{"Name": "web", "Consumers": [{"Peer": "west"}]}]});
-    fine(&cluster.put("/v1/config", &entry.to_string()).await);
+    assert_ok(&cluster.put("/v1/config", &entry.to_string()).await);
     let read = cluster.get("/v1/config/exported-services/team").await.json();
     assert_eq!((&read["Name"], &read["Partition"]), (&json!("team"), &json!("team")));
     cluster.agent.shutdown().await;

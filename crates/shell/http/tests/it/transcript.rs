@@ -13,13 +13,13 @@ pub(crate) struct Step {
     pub(crate) status: u16,
     /// Response headers, as `Name: value` lines.
     pub(crate) headers: Vec<String>,
-    pub(crate) answer: String,
+    pub(crate) response_body: String,
 }
 
 pub(crate) fn parse(text: &str) -> Vec<Step> {
     let mut steps: Vec<Step> = Vec::new();
     let mut note = String::new();
-    let mut part = Part::Answer;
+    let mut part = Part::ResponseBody;
     for line in text.lines() {
         if let Some(text) = line.strip_prefix("# ") {
             note = text.to_owned();
@@ -43,11 +43,12 @@ pub(crate) fn parse(text: &str) -> Vec<Step> {
             step.status = status.parse().unwrap();
             part = Part::Headers;
         } else if matches!(part, Part::Headers) && line.is_empty() {
-            part = Part::Answer;
+            part = Part::ResponseBody;
         } else if matches!(part, Part::Headers) {
             step.headers.push(line.to_owned());
         } else {
-            let text = if matches!(part, Part::Body) { &mut step.body } else { &mut step.answer };
+            let text =
+                if matches!(part, Part::Body) { &mut step.body } else { &mut step.response_body };
             text.push_str(line);
             text.push('\n');
         }
@@ -58,5 +59,5 @@ pub(crate) fn parse(text: &str) -> Vec<Step> {
 enum Part {
     Body,
     Headers,
-    Answer,
+    ResponseBody,
 }

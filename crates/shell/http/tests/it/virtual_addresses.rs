@@ -13,21 +13,21 @@ async fn manual_vip_moves_between_services() {
         let entry = json!({"Kind": "service-resolver", "Name": name}).to_string();
         assert_eq!(cluster.put("/v1/config", &entry).await.status, 200);
     }
-    let give = async |service: &str, addresses: &[&str]| {
+    let assign = async |service: &str, addresses: &[&str]| {
         let body = json!({"Service": service, "ManualVIPs": addresses}).to_string();
         cluster.put(PATH, &body).await
     };
     let none = json!({"Found": false, "UnassignedFrom": null});
-    assert_eq!(give("absent", &["1.1.1.1"]).await.json(), none);
-    let first = give("one", &["1.1.1.1", "2.2.2.2"]).await.json();
+    assert_eq!(assign("absent", &["1.1.1.1"]).await.json(), none);
+    let first = assign("one", &["1.1.1.1", "2.2.2.2"]).await.json();
     assert_eq!(first, json!({"Found": true, "UnassignedFrom": null}));
-    let moved = give("two", &["2.2.2.2"]).await.json();
+    let moved = assign("two", &["2.2.2.2"]).await.json();
     let from = json!([{"ServiceName": {"Name": "one"}, "Peer": ""}]);
     assert_eq!(moved, json!({"Found": true, "UnassignedFrom": from}));
     let chain = cluster.get("/v1/discovery-chain/two").await.json();
     assert_eq!(chain["Chain"]["ManualVirtualIPs"], json!(["2.2.2.2"]));
-    let refused = give("two", &["x"]).await;
-    assert_eq!(refused.error(), (500, "\"x\" is not a valid IPv4 address"));
+    let rejected = assign("two", &["x"]).await;
+    assert_eq!(rejected.error(), (500, "\"x\" is not a valid IPv4 address"));
     assert_eq!(cluster.get(PATH).await.status, 405);
 }
 
@@ -38,7 +38,7 @@ async fn reregistration_preserves_sidecar_virtual_ip() {
     assert_eq!(cluster.put("/v1/agent/service/register", &web).await.status, 200);
     let path = "/v1/health/connect/web";
     let address = |body: &Value| body[0]["Service"]["TaggedAddresses"]["consul-virtual"].clone();
-    let first = cluster.eventually(path, |answer| answer.json()[0].is_object()).await;
+    let first = cluster.eventually(path, |response| response.json()[0].is_object()).await;
     assert_eq!(address(&first.json()), json!({"Address": "240.0.0.1", "Port": 21000}));
     // Re-registering leaves the row unchanged.
     assert_eq!(cluster.put("/v1/agent/service/register", &web).await.status, 200);

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use http::{Request, Response};
 use http_api::ReplyBody;
 use http_body_util::{BodyExt, Full};
-use product_tests::poll::PATIENCE;
+use product_tests::poll::WAIT_TIMEOUT;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
-use crate::{acl::Guarded, cluster::Cluster};
+use crate::{acl::AclCluster, cluster::Cluster};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pages_set_csp_and_no_store_headers() {
@@ -25,10 +25,11 @@ async fn pages_set_csp_and_no_store_headers() {
     assert!(page.headers["content-security-policy"].starts_with("default-src 'none';"));
     assert_eq!(page.headers["x-content-type-options"], "nosniff");
     assert_eq!(page.headers["cache-control"], "no-store");
-    for nowhere in ["/ui/dc1/nosuch", "/ui/dc2/services", "/ui/dc1/services/nosuch", "/ui/%zz"] {
-        let page = cluster.get(nowhere).await;
-        assert_eq!(page.status, 404, "{nowhere}");
-        assert!(page.body.contains("There is no"), "{nowhere}: {}", page.body);
+    for unknown_path in ["/ui/dc1/nosuch", "/ui/dc2/services", "/ui/dc1/services/nosuch", "/ui/%zz"]
+    {
+        let page = cluster.get(unknown_path).await;
+        assert_eq!(page.status, 404, "{unknown_path}");
+        assert!(page.body.contains("There is no"), "{unknown_path}: {}", page.body);
     }
     assert_eq!(cluster.put("/ui/dc1/services", "").await.status, 405);
     cluster.agent.shutdown().await;
@@ -46,8 +47,8 @@ async fn hashed_assets_are_cached_as_immutable() {
     let plain = cluster.get("/ui/assets/live.js").await;
     assert_eq!((&*plain.headers["cache-control"], &plain.body), ("no-cache", &script.body));
     let request = Request::get("/ui/assets/live.js").header("accept-encoding", "gzip");
-    let packed = cluster.send(request.body(Full::default()).unwrap()).await;
-    assert_eq!(packed.headers["content-encoding"], "gzip");
+    let compressed = cluster.send(request.body(Full::default()).unwrap()).await;
+    assert_eq!(compressed.headers["content-encoding"], "gzip");
     assert_eq!(cluster.get("/ui/assets/nosuch.css").await.status, 404);
     cluster.agent.shutdown().await;
 }
@@ -70,15 +71,15 @@ async fn ui_honors_content_path_and_enabled() {
 }
 
 /// Opens a page's update stream with no initial content.
-async fn follow(cluster: &Cluster, page: &str) -> Response<ReplyBody> {
-    follow_as("", cluster, page).await
+async fn subscribe(cluster: &Cluster, page: &str) -> Response<ReplyBody> {
+    subscribe_as("", cluster, page).await
 }
 
-/// Like [`follow`], with a token.
-async fn follow_as(secret: &str, cluster: &Cluster, page: &str) -> Response<ReplyBody> {
+/// Like [`subscribe`], with a token.
+async fn subscribe_as(secret: &str, cluster: &Cluster, page: &str) -> Response<ReplyBody> {
     let request = Request::get(format!("/ui/live?page={page}&mark="));
     let request = request.header("x-consul-token", secret).body(Full::default());
-    cluster.api.answer(request.unwrap()).await
+    cluster.api.respond(request.unwrap()).await
 }
 
 /// Reads events until one contains `text`. Returns `None` if the stream ends.
@@ -92,13 +93,13 @@ async fn read_until(stream: &mut Response<ReplyBody>, text: &str) -> Option<Stri
             }
         }
     };
-    timeout(PATIENCE, reading).await.unwrap_or_else(|_| panic!("timed out waiting for {text}"))
+    timeout(WAIT_TIMEOUT, reading).await.unwrap_or_else(|_| panic!("timed out waiting for {text}"))
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn streams_page_updates_until_shutdown() {
     let cluster = Cluster::with("").await;
-    let mut stream = follow(&cluster, "dc1%2Fkv%2F%3Ffilter%3Dgree").await;
+    let mut stream = subscribe(&cluster, "dc1%2Fkv%2F%3Ffilter%3Dgree").await;
     assert_eq!(stream.headers()["content-type"], "text/event-stream");
     let first = read_until(&mut stream, "id=\"list\"").await.unwrap();
     assert!(!first.contains("greeting"));
@@ -107,7 +108,7 @@ async fn streams_page_updates_until_shutdown() {
     cluster.put("/v1/kv/greeting", "hello").await;
     let events = read_until(&mut stream, "greeting").await.unwrap();
     assert!(events.starts_with("event: part\ndata: <") && !events.contains("other"), "{events}");
-    assert_eq!(follow(&cluster, "dc2%2Fkv%2F").await.status(), 404);
+    assert_eq!(subscribe(&cluster, "dc2%2Fkv%2F").await.status(), 404);
     cluster.agent.shutdown().await;
     assert_eq!(read_until(&mut stream, "never").await, None);
 }
@@ -115,11 +116,11 @@ async fn streams_page_updates_until_shutdown() {
 #[tokio::test(flavor = "multi_thread")]
 async fn open_pages_share_one_fresh_result() {
     let cluster = Cluster::with("").await;
-    let question = || ui::Page::parse("dc1/kv/", "").unwrap();
+    let query = || ui::Page::parse("dc1/kv/", "").unwrap();
     let server = cluster.agent.server();
-    let first = server.newest(&question());
+    let first = server.cached_result(&query());
     for _ in 0..10 {
-        assert!(Arc::ptr_eq(&first, &server.newest(&question())));
+        assert!(Arc::ptr_eq(&first, &server.cached_result(&query())));
     }
     for number in 0..50 {
         let key = format!("key-{number}-");
@@ -131,55 +132,55 @@ async fn open_pages_share_one_fresh_result() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn page_uses_header_token_and_ignores_query_token() {
-    let guarded = Guarded::start().await;
-    guarded.put("/v1/kv/greeting", json!("hello")).await;
+    let acl = AclCluster::start().await;
+    acl.put("/v1/kv/greeting", json!("hello")).await;
     let page = "/ui/dc1/kv/greeting/edit";
-    let whole = guarded.get(page).await;
-    assert!(whole.status == 200 && whole.body.contains("hello"), "{whole:?}");
-    assert!(whole.body.contains("Bootstrap Token (Global Management)"), "{}", whole.body);
+    let full = acl.get(page).await;
+    assert!(full.status == 200 && full.body.contains("hello"), "{full:?}");
+    assert!(full.body.contains("Bootstrap Token (Global Management)"), "{}", full.body);
     let rules = json!({"Name": "p", "Rules": "key \"greeting\" { policy = \"read\" }"});
-    guarded.put("/v1/acl/policy", rules).await;
-    let token = guarded.put("/v1/acl/token", json!({"Policies": [{"Name": "p"}]})).await;
+    acl.put("/v1/acl/policy", rules).await;
+    let token = acl.put("/v1/acl/token", json!({"Policies": [{"Name": "p"}]})).await;
     let secret = token["SecretID"].as_str().unwrap();
-    let limited = guarded.call_as(secret, "GET", page, &Value::Null).await;
+    let limited = acl.call_as(secret, "GET", page, &Value::Null).await;
     assert!(limited.body.contains("Needs <code>key:write on &#34;greeting&#34;</code>"));
     for address in [page.to_owned(), format!("{page}?token={secret}")] {
-        let refused = guarded.cluster.get(&address).await;
-        assert_eq!((refused.status, &*refused.headers["cache-control"]), (403, "no-store"));
-        assert!(refused.body.contains("This page cannot be shown"), "{}", refused.body);
-        assert!(!refused.body.contains("hello") && !refused.body.contains(secret));
+        let rejected = acl.cluster.get(&address).await;
+        assert_eq!((rejected.status, &*rejected.headers["cache-control"]), (403, "no-store"));
+        assert!(rejected.body.contains("This page cannot be shown"), "{}", rejected.body);
+        assert!(!rejected.body.contains("hello") && !rejected.body.contains(secret));
     }
-    let unknown = guarded.call_as("unknown", "GET", "/ui/dc1/services", &Value::Null).await;
+    let unknown = acl.call_as("unknown", "GET", "/ui/dc1/services", &Value::Null).await;
     assert_eq!(unknown.status, 200);
     assert!(unknown.body.contains("Your token is no longer valid."), "{}", unknown.body);
-    guarded.cluster.agent.shutdown().await;
+    acl.cluster.agent.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn update_stream_ends_when_token_is_deleted() {
-    let guarded = Guarded::start().await;
+    let acl = AclCluster::start().await;
     let rules = json!({"Name": "p", "Rules": "key_prefix \"\" { policy = \"read\" }"});
-    guarded.put("/v1/acl/policy", rules).await;
-    let token = guarded.put("/v1/acl/token", json!({"Policies": [{"Name": "p"}]})).await;
+    acl.put("/v1/acl/policy", rules).await;
+    let token = acl.put("/v1/acl/token", json!({"Policies": [{"Name": "p"}]})).await;
     let (secret, accessor) = (token["SecretID"].as_str().unwrap(), &token["AccessorID"]);
-    let mut stream = follow_as(secret, &guarded.cluster, "dc1%2Fkv%2F").await;
-    guarded.put("/v1/kv/greeting", json!("hello")).await;
+    let mut stream = subscribe_as(secret, &acl.cluster, "dc1%2Fkv%2F").await;
+    acl.put("/v1/kv/greeting", json!("hello")).await;
     read_until(&mut stream, "greeting").await.unwrap();
     let path = format!("/v1/acl/token/{}", accessor.as_str().unwrap());
-    guarded.put(&path, json!({"Description": "without rights"})).await;
+    acl.put(&path, json!({"Description": "without rights"})).await;
     let hidden = read_until(&mut stream, "This page needs key:read.").await.unwrap();
     assert!(!hidden.contains("greeting"), "{hidden}");
-    guarded.call("DELETE", &path, Value::Null).await;
+    acl.call("DELETE", &path, Value::Null).await;
     assert_eq!(read_until(&mut stream, "never").await, None);
-    assert_eq!(follow_as(secret, &guarded.cluster, "dc1%2Fkv%2F").await.status(), 403);
-    guarded.cluster.agent.shutdown().await;
+    assert_eq!(subscribe_as(secret, &acl.cluster, "dc1%2Fkv%2F").await.status(), 403);
+    acl.cluster.agent.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn serves_oidc_callback_at_consul_path() {
-    let guarded = Guarded::start().await;
-    let page = guarded.cluster.get("/ui/oidc/callback?code=only-once&state=s").await;
+    let acl = AclCluster::start().await;
+    let page = acl.cluster.get("/ui/oidc/callback?code=only-once&state=s").await;
     assert!(page.status == 200 && page.body.contains("data-login"), "{page:?}");
     assert!(!page.body.contains("only-once"), "{}", page.body);
-    guarded.cluster.agent.shutdown().await;
+    acl.cluster.agent.shutdown().await;
 }

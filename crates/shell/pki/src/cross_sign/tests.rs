@@ -25,10 +25,11 @@ fn copy_differs_only_in_issuer_serial_and_validity() {
     assert_eq!(copy.subject().as_raw(), new.subject().as_raw());
     assert_eq!(copy.public_key().raw, new.public_key().raw);
     assert_ne!(copy.raw_serial(), new.raw_serial());
-    let span = copy.validity().not_after.timestamp() - copy.validity().not_before.timestamp();
-    assert_eq!(span, 7 * 86_400);
-    let others = |certificate: &x509_parser::certificate::X509Certificate<'_>| {
-        let all = certificate.iter_extensions().filter(|extension| copied(extension).is_some());
+    let lifetime = copy.validity().not_after.timestamp() - copy.validity().not_before.timestamp();
+    assert_eq!(lifetime, 7 * 86_400);
+    let copied_extensions = |certificate: &x509_parser::certificate::X509Certificate<'_>| {
+        let all =
+            certificate.iter_extensions().filter(|extension| copy_extension(extension).is_some());
         let mut all: Vec<_> = all
             .map(|extension| {
                 (extension.oid.to_string(), extension.critical, extension.value.to_vec())
@@ -37,13 +38,13 @@ fn copy_differs_only_in_issuer_serial_and_validity() {
         all.sort();
         all
     };
-    assert_eq!(others(&copy), others(&new));
-    assert_eq!(others(&copy).len(), 4);
+    assert_eq!(copied_extensions(&copy), copied_extensions(&new));
+    assert_eq!(copied_extensions(&copy).len(), 4);
 }
 
 #[test]
 fn rejects_key_that_does_not_match_old_root() {
     let (old, new) = (root(CaKeyKind::P256), root(CaKeyKind::P256));
-    let refused = cross_sign(&new.root, &old.root, &new.private_key, NOW);
-    assert!(matches!(refused, Err(SignError::KeyMismatch)), "{refused:?}");
+    let result = cross_sign(&new.root, &old.root, &new.private_key, NOW);
+    assert!(matches!(result, Err(SignError::KeyMismatch)), "{result:?}");
 }

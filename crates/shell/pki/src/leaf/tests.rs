@@ -15,8 +15,8 @@ fn root() -> NewRoot {
     new_root(CLUSTER_ID, &CaSettings::default(), NOW).unwrap()
 }
 
-fn issue(from: &NewRoot, datacenter: &str) -> Result<ServerLeaf, SignError> {
-    issue_server(&from.root, &from.private_key, datacenter, TRUST_DOMAIN, NOW, TTL)
+fn issue(root: &NewRoot, datacenter: &str) -> Result<ServerLeaf, SignError> {
+    issue_server(&root.root, &root.private_key, datacenter, TRUST_DOMAIN, NOW, TTL)
 }
 
 #[test]
@@ -59,8 +59,11 @@ fn authority_key_id_matches_root() {
         })
         .unwrap();
     assert_eq!(fingerprint::colon_hex(authority), root.root.signing_key_id);
-    let own = fingerprint::key_identifier(certificate.public_key().raw);
-    assert_eq!(describe(&leaf.chain_pem).unwrap().signing_key_id, fingerprint::colon_hex(&own));
+    let subject_key_id = fingerprint::key_identifier(certificate.public_key().raw);
+    assert_eq!(
+        describe(&leaf.chain_pem).unwrap().signing_key_id,
+        fingerprint::colon_hex(&subject_key_id)
+    );
 }
 
 #[test]
@@ -80,9 +83,9 @@ fn two_leaves_differ_in_serial_and_key() {
 
 #[test]
 fn rejects_key_of_another_root() {
-    let (mine, other) = (root(), root());
-    let mixed = NewRoot { root: mine.root, private_key: other.private_key };
-    assert!(matches!(issue(&mixed, "dc1"), Err(SignError::KeyMismatch)));
+    let (first, other) = (root(), root());
+    let mismatched = NewRoot { root: first.root, private_key: other.private_key };
+    assert!(matches!(issue(&mismatched, "dc1"), Err(SignError::KeyMismatch)));
 }
 
 #[test]

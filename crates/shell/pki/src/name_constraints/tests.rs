@@ -9,8 +9,8 @@ use rustls::{ClientConfig, ClientConnection, ServerConfig, ServerConnection};
 
 use super::*;
 use crate::{
-    NewRoot, PeeringCertificate, RootError, ServiceIdentity, ServiceRequest, issue_server,
-    issue_service, new_root, peering_client_config, request_service, sni, vouch,
+    NewRoot, PeeringCertificate, RootError, ServiceIdentity, ServiceRequest, attach_cross_signed,
+    issue_server, issue_service, new_root, peering_client_config, request_service, sni,
 };
 
 const DNS: u8 = 0x82;
@@ -41,7 +41,7 @@ fn constrained(cluster: &str, content: &[u8]) -> Result<NewRoot, RootError> {
     new_root(cluster, &settings, now())
 }
 
-fn shakes_hands(client: Arc<ClientConfig>, server: Arc<ServerConfig>, name: &str) -> bool {
+fn handshake_succeeds(client: Arc<ClientConfig>, server: Arc<ServerConfig>, name: &str) -> bool {
     let mut ends: [rustls::Connection; 2] = [
         ClientConnection::new(client, sni(name)).unwrap().into(),
         ServerConnection::new(server).unwrap().into(),
@@ -64,8 +64,8 @@ fn shakes_hands(client: Arc<ClientConfig>, server: Arc<ServerConfig>, name: &str
 }
 
 /// Tests whether a service of `cluster` certified by `signer` is accepted by a peer that trusts
-/// `known`. Returns `[as client, as server]`.
-fn is_accepted(signer: &NewRoot, known: &NewRoot, cluster: &str) -> [bool; 2] {
+/// `trusted`. Returns `[as client, as server]`.
+fn is_accepted(signer: &NewRoot, trusted: &NewRoot, cluster: &str) -> [bool; 2] {
     let service = |root: &NewRoot, cluster: &str| {
         let uri = format!("spiffe://{cluster}.consul/ns/default/dc/dc1/svc/web");
         let new = request_service(&uri).unwrap();
@@ -82,16 +82,16 @@ fn is_accepted(signer: &NewRoot, known: &NewRoot, cluster: &str) -> [bool; 2] {
         ..TrustBundle::default()
     };
     let plain = new_root("plain", &CaSettings::default(), now()).unwrap();
-    let theirs = (service(signer, cluster), bundle(known, cluster));
-    let ours = (service(&plain, "plain"), bundle(&plain, "plain"));
-    [(&theirs, &ours), (&ours, &theirs)].map(|(caller, called)| {
-        let client = caller.0.client_config(&called.1, &[called.0.uri().into()]).unwrap();
-        shakes_hands(client, called.0.server_config(&[&caller.1]).unwrap(), "web")
+    let remote = (service(signer, cluster), bundle(trusted, cluster));
+    let local = (service(&plain, "plain"), bundle(&plain, "plain"));
+    [(&remote, &local), (&local, &remote)].map(|(caller, callee)| {
+        let client = caller.0.client_config(&callee.1, &[callee.0.uri().into()]).unwrap();
+        handshake_succeeds(client, callee.0.server_config(&[&caller.1]).unwrap(), "web")
     })
 }
 
-/// Returns `true` if a dialer that trusts `known` accepts a server of the cluster `home`.
-fn is_dialed(signer: &NewRoot, known: &NewRoot) -> bool {
+/// Returns `true` if a dialer that trusts `trusted` accepts a server of the cluster `home`.
+fn dialer_accepts(signer: &NewRoot, trusted: &NewRoot) -> bool {
     let leaf = issue_server(&signer.root, &signer.private_key, "dc1", "home.consul", now(), TTL);
     let (leaf, certificate) = (leaf.unwrap(), Arc::new(PeeringCertificate::new()));
     certificate.replace(&leaf).unwrap();
@@ -100,8 +100,8 @@ fn is_dialed(signer: &NewRoot, known: &NewRoot) -> bool {
         .unwrap()
         .with_no_client_auth()
         .with_cert_resolver(certificate);
-    let client = peering_client_config(std::slice::from_ref(&known.root.root_cert)).unwrap();
-    shakes_hands(client, Arc::new(server), &leaf.server_name)
+    let client = peering_client_config(std::slice::from_ref(&trusted.root.root_cert)).unwrap();
+    handshake_succeeds(client, Arc::new(server), &leaf.server_name)
 }
 
 #[test]
@@ -109,7 +109,7 @@ fn uri_constrained_root_works_only_in_its_trust_domain() {
     let root = constrained("home", &list(PERMITTED, &[(URI, "home.consul")])).unwrap();
     assert_eq!(is_accepted(&root, &root, "home"), [true, true]);
     assert_eq!(is_accepted(&root, &root, "east"), [false, false]);
-    assert!(is_dialed(&root, &root));
+    assert!(dialer_accepts(&root, &root));
 
     let lists = [list(PERMITTED, &[(URI, ".consul")]), list(EXCLUDED, &[(URI, "east.consul")])];
     let root = constrained("home", &lists.concat()).unwrap();
@@ -121,7 +121,7 @@ fn uri_constrained_root_works_only_in_its_trust_domain() {
 fn constraints_of_other_kinds_are_still_enforced() {
     for (dns, is_permitted) in [("consul", true), ("example.com", false)] {
         let root = constrained("home", &list(PERMITTED, &[(URI, ".consul"), (DNS, dns)])).unwrap();
-        assert_eq!(is_dialed(&root, &root), is_permitted, "{dns}");
+        assert_eq!(dialer_accepts(&root, &root), is_permitted, "{dns}");
     }
 }
 
@@ -129,9 +129,9 @@ fn constraints_of_other_kinds_are_still_enforced() {
 fn old_root_verifies_after_rotation_to_constrained_root() {
     let old = new_root("home", &CaSettings::default(), now()).unwrap();
     let mut new = constrained("home", &list(PERMITTED, &[(URI, ".consul")])).unwrap();
-    vouch(&old.root, &old.private_key, &mut new.root, now()).unwrap();
+    attach_cross_signed(&old.root, &old.private_key, &mut new.root, now()).unwrap();
     assert_eq!(is_accepted(&new, &old, "home"), [true, true]);
-    assert!(is_dialed(&new, &old));
+    assert!(dialer_accepts(&new, &old));
 }
 
 #[test]

@@ -5,7 +5,7 @@ use x509_parser::{certificate::X509Certificate, parse_x509_certificate, pem::par
 use super::*;
 
 const CLUSTER_ID: &str = "5090d317-eb97-c17c-debe-b4d8243f97f6";
-const OFFICIAL_ROOT: &str = include_str!("../../tests/data/official_root.pem");
+const CONSUL_ROOT: &str = include_str!("../../tests/data/official_root.pem");
 const NOW: u64 = 1_795_381_634;
 
 fn with_certificate<T>(pem: &str, read: impl FnOnce(&X509Certificate<'_>) -> T) -> T {
@@ -35,30 +35,30 @@ fn extensions(certificate: &X509Certificate<'_>) -> Vec<(String, bool, Vec<u8>)>
 
 #[test]
 fn extensions_match_consul_root() {
-    let ours = new_root(CLUSTER_ID, &CaSettings::default(), NOW).unwrap();
-    let ours = with_certificate(&ours.root.root_cert, extensions);
-    assert_eq!(ours, with_certificate(OFFICIAL_ROOT, extensions));
-    assert_eq!(ours.len(), 5);
+    let generated = new_root(CLUSTER_ID, &CaSettings::default(), NOW).unwrap();
+    let generated = with_certificate(&generated.root.root_cert, extensions);
+    assert_eq!(generated, with_certificate(CONSUL_ROOT, extensions));
+    assert_eq!(generated.len(), 5);
 }
 
 #[test]
 fn key_identifier_matches_consul_method() {
-    let official = with_certificate(OFFICIAL_ROOT, |certificate| {
+    let consul_key_id = with_certificate(CONSUL_ROOT, |certificate| {
         fingerprint::colon_hex(&fingerprint::key_identifier(certificate.public_key().raw))
     });
-    assert_eq!(official, describe(OFFICIAL_ROOT).unwrap().signing_key_id);
+    assert_eq!(consul_key_id, describe(CONSUL_ROOT).unwrap().signing_key_id);
 
-    let ours = new_root(CLUSTER_ID, &CaSettings::default(), NOW).unwrap().root;
-    let expected = with_certificate(&ours.root_cert, |certificate| {
+    let generated = new_root(CLUSTER_ID, &CaSettings::default(), NOW).unwrap().root;
+    let expected = with_certificate(&generated.root_cert, |certificate| {
         fingerprint::colon_hex(&fingerprint::key_identifier(certificate.public_key().raw))
     });
-    assert_eq!(ours.signing_key_id, expected);
+    assert_eq!(generated.signing_key_id, expected);
 }
 
 #[test]
 fn subject_follows_consul_pattern_and_is_self_signed() {
-    let ours = new_root(CLUSTER_ID, &CaSettings::default(), NOW).unwrap();
-    with_certificate(&ours.root.root_cert, |certificate| {
+    let generated = new_root(CLUSTER_ID, &CaSettings::default(), NOW).unwrap();
+    with_certificate(&generated.root.root_cert, |certificate| {
         let subject = certificate.subject().to_string();
         let label = subject
             .strip_prefix("CN=pri-")
@@ -75,8 +75,8 @@ fn subject_follows_consul_pattern_and_is_self_signed() {
 fn fields_match_roots_endpoint() {
     let NewRoot { root, .. } =
         new_root(&CLUSTER_ID.to_ascii_uppercase(), &CaSettings::default(), NOW).unwrap();
-    let facts = describe(&root.root_cert).unwrap();
-    assert_eq!(root.id, facts.id);
+    let info = describe(&root.root_cert).unwrap();
+    assert_eq!(root.id, info.id);
     assert_eq!(root.name, "Consul CA Primary Cert");
     assert_eq!(root.external_trust_domain, CLUSTER_ID);
     assert!((1..1 << 53).contains(&root.serial_number));

@@ -59,11 +59,14 @@ fn key_is_sec1_pem_and_hidden_from_debug() {
 
 #[test]
 fn rejects_foreign_services_and_expired_root() {
-    let of = |uri: &str, now| issue(&root(), uri, now);
+    let issue_at = |uri: &str, now| issue(&root(), uri, now);
     let other = URI.replace("5090", "6090");
-    assert!(matches!(of(&other, NOW), Err(IssueError::TrustDomain { .. })));
-    assert!(matches!(of(&URI.replace("dc1", "dc2"), NOW), Err(IssueError::Datacenter { .. })));
-    assert!(matches!(of(URI, NOW + 4_000 * 86_400), Err(IssueError::RootExpired)));
+    assert!(matches!(issue_at(&other, NOW), Err(IssueError::TrustDomain { .. })));
+    assert!(matches!(
+        issue_at(&URI.replace("dc1", "dc2"), NOW),
+        Err(IssueError::Datacenter { .. })
+    ));
+    assert!(matches!(issue_at(URI, NOW + 4_000 * 86_400), Err(IssueError::RootExpired)));
 }
 
 #[test]
@@ -74,12 +77,12 @@ fn leaf_contains_only_the_service_uri() {
     let email = SanType::Rfc822Name("a@b.c".try_into().unwrap());
     assert_eq!(request(vec![uri(URI), email]).unwrap_err(), RequestError::Names);
     let server = uri("spiffe://x.consul/agent/server/dc/dc1");
-    assert!(matches!(request(vec![server]), Err(RequestError::NoService(_))));
+    assert!(matches!(request(vec![server]), Err(RequestError::NotAService(_))));
 
     let dns = SanType::DnsName("server.dc1.peering.x.consul".try_into().unwrap());
-    let asked = request(vec![dns, uri(URI)]).unwrap();
+    let csr = request(vec![dns, uri(URI)]).unwrap();
     let root = root();
-    let leaf = issue_service(&root.root, &root.private_key, &asked, "dc1", NOW, TTL).unwrap();
+    let leaf = issue_service(&root.root, &root.private_key, &csr, "dc1", NOW, TTL).unwrap();
     let der = cert_info::first_certificate(&leaf.chain_pem).unwrap();
     let certificate = cert_info::parse(&der).unwrap();
     let names = certificate.subject_alternative_name().unwrap().unwrap();
@@ -90,23 +93,23 @@ fn leaf_contains_only_the_service_uri() {
 fn rejects_tampered_csr() {
     let good = request_service(URI).unwrap().csr_pem;
     let mut der = pem::blocks(&good).next().unwrap().contents;
-    let at = der.windows(3).position(|three| three == b"web").unwrap();
-    der[at] = b'W';
-    for bad in [pem::encode(REQUEST, der), String::new(), good[..100].to_owned()] {
+    let offset = der.windows(3).position(|window| window == b"web").unwrap();
+    der[offset] = b'W';
+    for bad in [pem::encode(CSR_LABEL, der), String::new(), good[..100].to_owned()] {
         assert_eq!(ServiceRequest::read(&bad).unwrap_err(), RequestError::Unreadable);
     }
 }
 
 proptest::proptest! {
     #[test]
-    fn corrupted_csr_never_panics(place: proptest::sample::Index, with: u8) {
+    fn corrupted_csr_never_panics(index: proptest::sample::Index, byte: u8) {
         static GOOD: std::sync::OnceLock<Vec<u8>> = std::sync::OnceLock::new();
         let good = GOOD.get_or_init(|| {
             pem::blocks(&request_service(URI).unwrap().csr_pem).next().unwrap().contents
         });
         let mut der = good.clone();
-        let place = place.index(der.len());
-        der[place] = with;
-        let _ = ServiceRequest::read(&pem::encode(REQUEST, der));
+        let index = index.index(der.len());
+        der[index] = byte;
+        let _ = ServiceRequest::read(&pem::encode(CSR_LABEL, der));
     }
 }

@@ -4,8 +4,8 @@ use std::{error::Error, sync::Arc};
 
 use model::connect::{CaKeyKind, CaSettings};
 use pki::{
-    ListenerConfigs, ListenerRules, ListenerTls, NewRoot, PeeringCertificate, TlsError, new_root,
-    peering_client_config, server_name, vouch,
+    ListenerConfigs, ListenerSettings, ListenerTls, NewRoot, PeeringCertificate, TlsError,
+    attach_cross_signed, new_root, peering_client_config, server_name,
 };
 use rustls::{
     CertificateError, ClientConfig, ClientConnection, ConnectionCommon, Error as RustlsError,
@@ -15,7 +15,7 @@ use rustls::{
 use crate::{CLUSTER_ID, leaf, now, root};
 
 /// Transfers pending TLS records from `from` to `to`. Returns `true` if there were any.
-fn carry<F: SideData, T: SideData>(
+fn transfer<F: SideData, T: SideData>(
     from: &mut ConnectionCommon<F>,
     to: &mut ConnectionCommon<T>,
 ) -> Result<bool, RustlsError> {
@@ -32,7 +32,7 @@ fn carry<F: SideData, T: SideData>(
 }
 
 /// Completes a handshake and returns both ends, or the first error.
-pub(crate) fn shake_hands(
+pub(crate) fn run_handshake(
     client: &Arc<ClientConfig>,
     server: &Arc<ServerConfig>,
     name: &str,
@@ -40,9 +40,9 @@ pub(crate) fn shake_hands(
     let mut client = ClientConnection::new(Arc::clone(client), server_name(name).unwrap())?;
     let mut server = ServerConnection::new(Arc::clone(server))?;
     loop {
-        let there = carry(&mut client, &mut server)?;
-        let back = carry(&mut server, &mut client)?;
-        if !there && !back {
+        let sent = transfer(&mut client, &mut server)?;
+        let received = transfer(&mut server, &mut client)?;
+        if !sent && !received {
             assert!(!client.is_handshaking() && !server.is_handshaking());
             return Ok((client, server));
         }
@@ -50,8 +50,8 @@ pub(crate) fn shake_hands(
 }
 
 /// Returns the gRPC listener's configuration without operator settings.
-fn presenting(certificate: &Arc<PeeringCertificate>) -> Arc<ServerConfig> {
-    let rules = ListenerRules::default();
+fn default_grpc_config(certificate: &Arc<PeeringCertificate>) -> Arc<ServerConfig> {
+    let rules = ListenerSettings::default();
     let configs = ListenerConfigs::new(&rules, &rules, certificate).unwrap();
     ListenerTls::new(Arc::clone(certificate), configs).grpc(None)
 }
@@ -60,7 +60,7 @@ fn acceptor(root: &NewRoot) -> (Arc<PeeringCertificate>, Arc<ServerConfig>, Stri
     let certificate = Arc::new(PeeringCertificate::new());
     let leaf = leaf(root, "dc1");
     certificate.replace(&leaf).unwrap();
-    let config = presenting(&certificate);
+    let config = default_grpc_config(&certificate);
     (certificate, config, leaf.server_name)
 }
 
@@ -73,7 +73,7 @@ fn dialer(root: &NewRoot) -> Arc<ClientConfig> {
 fn negotiates_h2_and_sends_sni() {
     let root = root();
     let (_, server, name) = acceptor(&root);
-    let (client, server) = shake_hands(&dialer(&root), &server, &name).unwrap();
+    let (client, server) = run_handshake(&dialer(&root), &server, &name).unwrap();
     assert_eq!(client.alpn_protocol(), Some(&b"h2"[..]));
     assert_eq!(server.alpn_protocol(), Some(&b"h2"[..]));
     assert_eq!(server.server_name(), Some(name.as_str()));
@@ -86,7 +86,7 @@ fn accepts_client_without_alpn() {
     let (_, server, name) = acceptor(&root);
     let mut client = Arc::unwrap_or_clone(dialer(&root));
     client.alpn_protocols.clear();
-    let (_, server) = shake_hands(&Arc::new(client), &server, &name).unwrap();
+    let (_, server) = run_handshake(&Arc::new(client), &server, &name).unwrap();
     assert_eq!(server.alpn_protocol(), None);
 }
 
@@ -97,7 +97,7 @@ fn accepts_server_without_alpn() {
     let (_, server, name) = acceptor(&root);
     let mut server = Arc::unwrap_or_clone(server);
     server.alpn_protocols.clear();
-    let (client, _) = shake_hands(&dialer(&root), &Arc::new(server), &name).unwrap();
+    let (client, _) = run_handshake(&dialer(&root), &Arc::new(server), &name).unwrap();
     assert_eq!(client.alpn_protocol(), None);
 }
 
@@ -116,7 +116,7 @@ fn supports_tls_1_2_and_1_3() {
             .unwrap()
             .with_root_certificates(roots)
             .with_no_client_auth();
-        let (client, _) = shake_hands(&Arc::new(client), &server, &name).unwrap();
+        let (client, _) = run_handshake(&Arc::new(client), &server, &name).unwrap();
         assert_eq!(client.protocol_version(), Some(version.version));
     }
 }
@@ -130,12 +130,12 @@ fn old_root_verifies_cross_signed_leaves_of_any_key_type() {
     for key_kind in kinds {
         let settings = CaSettings { key_kind, ..CaSettings::default() };
         let mut new = new_root(CLUSTER_ID, &settings, now()).unwrap();
-        let (_, alone, name) = acceptor(&new);
-        shake_hands(&dialer(&old), &alone, &name).unwrap_err();
-        vouch(&old.root, &old.private_key, &mut new.root, now()).unwrap();
+        let (_, without_cross_sign, name) = acceptor(&new);
+        run_handshake(&dialer(&old), &without_cross_sign, &name).unwrap_err();
+        attach_cross_signed(&old.root, &old.private_key, &mut new.root, now()).unwrap();
         let (_, server, name) = acceptor(&new);
-        for known in [&first, &old, &new] {
-            shake_hands(&dialer(known), &server, &name).unwrap();
+        for trusted in [&first, &old, &new] {
+            run_handshake(&dialer(trusted), &server, &name).unwrap();
         }
         old = new;
     }
@@ -144,7 +144,7 @@ fn old_root_verifies_cross_signed_leaves_of_any_key_type() {
 #[test]
 fn rejects_untrusted_ca() {
     let (_, server, name) = acceptor(&root());
-    let error = shake_hands(&dialer(&root()), &server, &name).unwrap_err();
+    let error = run_handshake(&dialer(&root()), &server, &name).unwrap_err();
     assert!(
         matches!(
             error,
@@ -161,9 +161,9 @@ fn one_of_several_cas_suffices() {
     let (old, new) = (root(), root());
     let (_, server, name) = acceptor(&new);
     let separate = [old.root.root_cert.clone(), new.root.root_cert.clone()];
-    shake_hands(&peering_client_config(&separate).unwrap(), &server, &name).unwrap();
+    run_handshake(&peering_client_config(&separate).unwrap(), &server, &name).unwrap();
     let joined = [format!("{}{}", old.root.root_cert, new.root.root_cert)];
-    shake_hands(&peering_client_config(&joined).unwrap(), &server, &name).unwrap();
+    run_handshake(&peering_client_config(&joined).unwrap(), &server, &name).unwrap();
 }
 
 /// peering/T-44
@@ -172,12 +172,12 @@ fn other_sni_gets_same_leaf_which_dialer_rejects() {
     let root = root();
     let (_, server, name) = acceptor(&root);
     for other in [name.replace("dc1", "dc2").as_str(), "localhost", "127.0.0.1"] {
-        let error = shake_hands(&dialer(&root), &server, other).unwrap_err();
+        let error = run_handshake(&dialer(&root), &server, other).unwrap_err();
         assert!(
             matches!(
                 &error,
                 RustlsError::InvalidCertificate(CertificateError::NotValidForNameContext { presented, .. })
-                    if presented.iter().any(|held| held.contains(&name))
+                    if presented.iter().any(|san| san.contains(&name))
             ),
             "{other}: {error:?}"
         );
@@ -189,10 +189,10 @@ fn replaced_leaf_applies_to_next_handshake() {
     let root = root();
     let (certificate, server, name) = acceptor(&root);
     let client = dialer(&root);
-    let (first, _) = shake_hands(&client, &server, &name).unwrap();
+    let (first, _) = run_handshake(&client, &server, &name).unwrap();
     let rotated = leaf(&root, "dc1");
     certificate.replace(&rotated).unwrap();
-    let (second, _) = shake_hands(&client, &server, &name).unwrap();
+    let (second, _) = run_handshake(&client, &server, &name).unwrap();
     assert_ne!(first.peer_certificates(), second.peer_certificates());
     assert_eq!(second.peer_certificates().unwrap(), rotated.chain);
 }
@@ -202,21 +202,21 @@ fn without_a_certificate_handshakes_fail() {
     let root = root();
     let certificate = Arc::new(PeeringCertificate::new());
     assert!(!certificate.is_ready());
-    let server = presenting(&certificate);
+    let server = default_grpc_config(&certificate);
     let leaf = leaf(&root, "dc1");
-    shake_hands(&dialer(&root), &server, &leaf.server_name).unwrap_err();
+    run_handshake(&dialer(&root), &server, &leaf.server_name).unwrap_err();
     certificate.replace(&leaf).unwrap();
-    shake_hands(&dialer(&root), &server, &leaf.server_name).unwrap();
+    run_handshake(&dialer(&root), &server, &leaf.server_name).unwrap();
 }
 
 #[test]
 fn mismatched_leaf_is_rejected_and_old_one_kept() {
     let root = root();
     let (certificate, server, name) = acceptor(&root);
-    let mut mixed = leaf(&root, "dc1");
-    mixed.private_key = leaf(&root, "dc1").private_key;
-    assert!(matches!(certificate.replace(&mixed), Err(TlsError::Rustls(_))));
-    shake_hands(&dialer(&root), &server, &name).unwrap();
+    let mut mismatched = leaf(&root, "dc1");
+    mismatched.private_key = leaf(&root, "dc1").private_key;
+    assert!(matches!(certificate.replace(&mismatched), Err(TlsError::Rustls(_))));
+    run_handshake(&dialer(&root), &server, &name).unwrap();
 }
 
 #[test]

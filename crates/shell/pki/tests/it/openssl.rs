@@ -3,7 +3,7 @@
 use std::{env, fs, io::ErrorKind, path::PathBuf, process::Command, time::Duration};
 
 use model::{Secret, connect::CaSettings};
-use pki::{issue_server, new_root, trust_domain, vouch};
+use pki::{attach_cross_signed, issue_server, new_root, trust_domain};
 
 use crate::{CLUSTER_ID, leaf, now, root};
 
@@ -72,12 +72,12 @@ fn openssl_verifies_root_and_leaf() {
 }
 
 /// Generates a key and root with `openssl`. Returns `None` if it is not installed.
-fn made_elsewhere(scratch: &Scratch, subject: &str, more: &[&str]) -> Option<CaSettings> {
+fn openssl_root(scratch: &Scratch, subject: &str, extra_args: &[&str]) -> Option<CaSettings> {
     let key_file = scratch.write("key.pem", "");
     let root_file = scratch.write("root.pem", "");
     openssl(&["ecparam", "-name", "prime256v1", "-genkey", "-noout", "-out", &key_file])?;
     let request = ["req", "-x509", "-new", "-key", &key_file, "-subj", subject, "-out", &root_file];
-    openssl(&[&request, more].concat());
+    openssl(&[&request, extra_args].concat());
     let key = fs::read_to_string(&key_file).unwrap();
     assert!(key.starts_with("-----BEGIN EC PRIVATE KEY-----"), "openssl wrote another form");
     Some(CaSettings {
@@ -91,17 +91,18 @@ fn made_elsewhere(scratch: &Scratch, subject: &str, more: &[&str]) -> Option<CaS
 fn imported_root_with_sec1_key_signs_and_is_cross_signed() {
     let scratch = Scratch::new("sec1");
     let subject = "/C=CH/O=Example Org/CN=Root of ours";
-    let Some(settings) = made_elsewhere(&scratch, subject, &[]) else { return };
+    let Some(settings) = openssl_root(&scratch, subject, &[]) else { return };
     // One minute ahead, so that the backdated leaf does not predate its root.
-    let at = now() + 60;
-    let (old, mut own) = (root(), new_root(CLUSTER_ID, &settings, at).unwrap());
-    vouch(&old.root, &old.private_key, &mut own.root, at).unwrap();
+    let time = now() + 60;
+    let (old, mut imported) = (root(), new_root(CLUSTER_ID, &settings, time).unwrap());
+    attach_cross_signed(&old.root, &old.private_key, &mut imported.root, time).unwrap();
     let (domain, hour) = (trust_domain(CLUSTER_ID), Duration::from_secs(3600));
-    let leaf = issue_server(&own.root, &own.private_key, "dc1", &domain, at, hour).unwrap();
+    let leaf =
+        issue_server(&imported.root, &imported.private_key, "dc1", &domain, time, hour).unwrap();
     let leaf_file = scratch.write("leaf.pem", &leaf.chain_pem);
-    let own_file = scratch.write("own.pem", &own.root.root_cert);
+    let imported_file = scratch.write("own.pem", &imported.root.root_cert);
     let old_file = scratch.write("old.pem", &old.root.root_cert);
-    openssl(&["verify", "-CAfile", &own_file, &leaf_file]);
+    openssl(&["verify", "-CAfile", &imported_file, &leaf_file]);
     openssl(&["verify", "-CAfile", &old_file, "-untrusted", &leaf_file, &leaf_file]);
 }
 
@@ -109,38 +110,41 @@ fn imported_root_with_sec1_key_signs_and_is_cross_signed() {
 fn rejects_unusable_roots_with_reason() {
     let scratch = Scratch::new("unfit");
     let no_ca = ["-addext", "basicConstraints=critical,CA:FALSE"];
-    let Some(no_ca) = made_elsewhere(&scratch, "/CN=x", &no_ca) else { return };
-    let refusal = |settings: &CaSettings, at| {
-        new_root(CLUSTER_ID, settings, at).map(drop).unwrap_err().to_string()
+    let Some(no_ca) = openssl_root(&scratch, "/CN=x", &no_ca) else { return };
+    let error_message = |settings: &CaSettings, time| {
+        new_root(CLUSTER_ID, settings, time).map(drop).unwrap_err().to_string()
     };
-    let at = now() + 60;
-    assert!(refusal(&no_ca, at).starts_with("the root certificate is not a CA"));
-    let own = made_elsewhere(&scratch, "/CN=x", &[]).unwrap();
-    let other = CaSettings { private_key: no_ca.private_key, ..own.clone() };
-    assert!(refusal(&other, at).contains("does not belong to"));
-    assert!(refusal(&own, at + 365 * 86_400).contains("(Unix time), but the current time is"));
-    let twins = made_elsewhere(&scratch, "/DC=com/DC=example/CN=x", &[]).unwrap();
+    let time = now() + 60;
+    assert!(error_message(&no_ca, time).starts_with("the root certificate is not a CA"));
+    let imported = openssl_root(&scratch, "/CN=x", &[]).unwrap();
+    let other = CaSettings { private_key: no_ca.private_key, ..imported.clone() };
+    assert!(error_message(&other, time).contains("does not belong to"));
+    assert!(
+        error_message(&imported, time + 365 * 86_400)
+            .contains("(Unix time), but the current time is")
+    );
+    let repeated_attribute = openssl_root(&scratch, "/DC=com/DC=example/CN=x", &[]).unwrap();
     let expected = "the root certificate cannot sign: its subject cannot be copied";
-    assert!(refusal(&twins, at).starts_with(expected));
+    assert!(error_message(&repeated_attribute, time).starts_with(expected));
     let no_signer = ["-addext", "keyUsage=critical,digitalSignature"];
-    let no_signer = made_elsewhere(&scratch, "/CN=x", &no_signer).unwrap();
-    assert!(refusal(&no_signer, at).starts_with("the root certificate is not a CA"));
+    let no_signer = openssl_root(&scratch, "/CN=x", &no_signer).unwrap();
+    assert!(error_message(&no_signer, time).starts_with("the root certificate is not a CA"));
 }
 
 /// Covers `cat root.pem key.pem`, and the parameters that `openssl ecparam` writes before a key.
 #[test]
 fn ignores_extra_pem_blocks() {
     let scratch = Scratch::new("around");
-    let Some(own) = made_elsewhere(&scratch, "/CN=x", &[]) else { return };
-    let (key, root) = (own.private_key.clone().unwrap(), own.root_cert.clone().unwrap());
+    let Some(imported) = openssl_root(&scratch, "/CN=x", &[]) else { return };
+    let (key, root) = (imported.private_key.clone().unwrap(), imported.root_cert.clone().unwrap());
     let parameters =
         "-----BEGIN EC PARAMETERS-----\nBggqhkjOPQMBBw==\n-----END EC PARAMETERS-----\n";
     let settings = CaSettings {
         private_key: Some(Secret::new(parameters.to_owned() + key.expose())),
         root_cert: Some(root.clone() + key.expose()),
-        ..own
+        ..imported
     };
-    let made = new_root(CLUSTER_ID, &settings, now() + 60).unwrap();
-    assert_eq!(made.root.root_cert, root);
-    assert_eq!(made.private_key, key);
+    let created = new_root(CLUSTER_ID, &settings, now() + 60).unwrap();
+    assert_eq!(created.root.root_cert, root);
+    assert_eq!(created.private_key, key);
 }

@@ -4,12 +4,11 @@ use std::{sync::Arc, time::Duration};
 
 use model::{connect::CaSettings, peering::TrustBundle};
 use pki::{
-    NewRoot, ServiceIdentity, ServiceRequest, issue_service, new_root, request_service,
-    service_uri_of,
+    NewRoot, ServiceIdentity, ServiceRequest, issue_service, leaf_uri, new_root, request_service,
 };
 use rustls::{ClientConfig, Error, ServerConfig};
 
-use crate::{handshake::shake_hands, now};
+use crate::{handshake::run_handshake, now};
 
 fn root(cluster: &str) -> NewRoot {
     new_root(cluster, &CaSettings::default(), now()).unwrap()
@@ -33,9 +32,9 @@ fn bundle(root: &NewRoot, domain: &str, peer: &str, partition: &str) -> TrustBun
     }
 }
 
-fn meet(client: &Arc<ClientConfig>, server: &Arc<ServerConfig>) -> Result<String, Error> {
-    let (_, server) = shake_hands(client, server, "db.default.dc1.internal.home.consul")?;
-    Ok(service_uri_of(server.peer_certificates().unwrap()).unwrap())
+fn connect(client: &Arc<ClientConfig>, server: &Arc<ServerConfig>) -> Result<String, Error> {
+    let (_, server) = run_handshake(client, server, "db.default.dc1.internal.home.consul")?;
+    Ok(leaf_uri(server.peer_certificates().unwrap()).unwrap())
 }
 
 const DB: &str = "spiffe://home.consul/ns/default/dc/dc1/svc/db";
@@ -43,13 +42,13 @@ const DB: &str = "spiffe://home.consul/ns/default/dc/dc1/svc/db";
 #[test]
 fn clients_are_verified_by_cluster_and_partition() {
     let (home, east) = (root("home"), root("east"));
-    let own = bundle(&home, "home.consul", "", "");
+    let local_bundle = bundle(&home, "home.consul", "", "");
     let db = identity(&home, DB);
     let team = "spiffe://east.consul/ap/team/ns/default/dc/dc1/svc/web";
     let plain = "spiffe://east.consul/ns/default/dc/dc1/svc/web";
-    let of_ours = "spiffe://home.consul/ap/any/ns/default/dc/dc1/svc/web";
-    for (caller, uri, partition, is_let_in) in [
-        (&home, of_ours, "", true),
+    let local_uri = "spiffe://home.consul/ap/any/ns/default/dc/dc1/svc/web";
+    for (caller, uri, partition, is_accepted) in [
+        (&home, local_uri, "", true),
         (&east, plain, "", true),
         (&east, plain, "default", true),
         (&east, plain, "team", false),
@@ -57,32 +56,32 @@ fn clients_are_verified_by_cluster_and_partition() {
         (&east, team, "", false),
     ] {
         let peer = bundle(&east, "East.consul", "east", partition);
-        let server = db.server_config(&[&own, &peer]).unwrap();
-        let client = identity(caller, uri).client_config(&own, &[DB.into()]).unwrap();
-        let met = meet(&client, &server);
-        assert_eq!(met.is_ok(), is_let_in, "{uri} {partition}: {met:?}");
-        assert!(met.is_err() || met.unwrap() == uri);
+        let server = db.server_config(&[&local_bundle, &peer]).unwrap();
+        let client = identity(caller, uri).client_config(&local_bundle, &[DB.into()]).unwrap();
+        let result = connect(&client, &server);
+        assert_eq!(result.is_ok(), is_accepted, "{uri} {partition}: {result:?}");
+        assert!(result.is_err() || result.unwrap() == uri);
     }
 }
 
 #[test]
 fn server_must_present_expected_identity() {
     let (home, east) = (root("home"), root("east"));
-    let own = bundle(&home, "home.consul", "", "");
-    let server = identity(&home, DB).server_config(&[&own]).unwrap();
+    let local_bundle = bundle(&home, "home.consul", "", "");
+    let server = identity(&home, DB).server_config(&[&local_bundle]).unwrap();
     let web = identity(&home, "spiffe://home.consul/ns/default/dc/dc1/svc/web");
     let upper = DB.replace("home", "HOME");
     for (bundle, id, is_accepted) in [
-        (&own, DB, true),
-        (&own, upper.as_str(), true),
-        (&own, "spiffe://home.consul/ns/default/dc/dc1/svc/DB", false),
-        (&own, "spiffe://home.consul/ns/default/dc/dc2/svc/db", false),
+        (&local_bundle, DB, true),
+        (&local_bundle, upper.as_str(), true),
+        (&local_bundle, "spiffe://home.consul/ns/default/dc/dc1/svc/DB", false),
+        (&local_bundle, "spiffe://home.consul/ns/default/dc/dc2/svc/db", false),
         (&bundle(&east, "home.consul", "", ""), DB, false),
         // Correct roots, but a different trust domain.
         (&bundle(&home, "east.consul", "east", ""), DB, false),
     ] {
         let client = web.client_config(bundle, &[id.into()]).unwrap();
-        let met = meet(&client, &server);
-        assert_eq!(met.is_ok(), is_accepted, "{id} {}: {met:?}", bundle.trust_domain);
+        let result = connect(&client, &server);
+        assert_eq!(result.is_ok(), is_accepted, "{id} {}: {result:?}", bundle.trust_domain);
     }
 }

@@ -26,7 +26,7 @@ fn verify(root: &NewRoot, leaf: &ServerLeaf, name: &str, at: u64) -> Result<(), 
         .map(drop)
 }
 
-fn refused_as(result: Result<(), Error>, expected: fn(&CertificateError) -> bool) {
+fn assert_rejected(result: Result<(), Error>, expected: fn(&CertificateError) -> bool) {
     match result {
         Err(Error::InvalidCertificate(cause)) if expected(&cause) => {}
         other => panic!("{other:?}"),
@@ -47,7 +47,7 @@ fn rejects_other_server_name() {
     let root = root();
     let leaf = leaf(&root, "dc1");
     let other = leaf.server_name.replace("dc1", "dc2");
-    refused_as(verify(&root, &leaf, &other, now()), |cause| {
+    assert_rejected(verify(&root, &leaf, &other, now()), |cause| {
         matches!(cause, CertificateError::NotValidForNameContext { .. })
     });
 }
@@ -55,7 +55,7 @@ fn rejects_other_server_name() {
 #[test]
 fn rejects_root_of_another_cluster() {
     let leaf = leaf(&root(), "dc1");
-    refused_as(verify(&root(), &leaf, &leaf.server_name, now()), |cause| {
+    assert_rejected(verify(&root(), &leaf, &leaf.server_name, now()), |cause| {
         matches!(cause, CertificateError::UnknownIssuer | CertificateError::BadSignature)
     });
 }
@@ -66,7 +66,7 @@ fn tolerates_30s_clock_skew_but_not_an_hour() {
     let root = root();
     let leaf = leaf(&root, "dc1");
     verify(&root, &leaf, &leaf.server_name, now() - 30).unwrap();
-    refused_as(verify(&root, &leaf, &leaf.server_name, now() - 3600), |cause| {
+    assert_rejected(verify(&root, &leaf, &leaf.server_name, now() - 3600), |cause| {
         matches!(cause, CertificateError::NotValidYetContext { .. })
     });
 }
@@ -76,7 +76,7 @@ fn leaf_expires_after_ttl() {
     let root = root();
     let leaf = leaf(&root, "dc1");
     verify(&root, &leaf, &leaf.server_name, now() + 71 * 3600).unwrap();
-    refused_as(verify(&root, &leaf, &leaf.server_name, now() + 73 * 3600), |cause| {
+    assert_rejected(verify(&root, &leaf, &leaf.server_name, now() + 73 * 3600), |cause| {
         matches!(cause, CertificateError::ExpiredContext { .. })
     });
 }

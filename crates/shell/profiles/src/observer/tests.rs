@@ -9,9 +9,9 @@ use flate2::read::GzDecoder;
 
 use super::*;
 
-struct Busy(Child);
+struct BusyChild(Child);
 
-impl Busy {
+impl BusyChild {
     fn start() -> Self {
         let mut child = Command::new("sh");
         child.args(["-c", "echo; while :; do :; done"]).stdout(Stdio::piped());
@@ -22,14 +22,14 @@ impl Busy {
     }
 }
 
-impl Drop for Busy {
+impl Drop for BusyChild {
     fn drop(&mut self) {
         self.0.kill().unwrap();
         self.0.wait().unwrap();
     }
 }
 
-fn unpacked(profile: &[u8]) -> String {
+fn gunzip(profile: &[u8]) -> String {
     let mut bytes = Vec::new();
     GzDecoder::new(profile).read_to_end(&mut bytes).unwrap();
     String::from_utf8_lossy(&bytes).into_owned()
@@ -37,14 +37,14 @@ fn unpacked(profile: &[u8]) -> String {
 
 #[test]
 fn samples_and_symbolizes_busy_process() {
-    let busy = Busy::start();
+    let busy = BusyChild::start();
     let mut process = Process::open(busy.0.id()).unwrap();
     let thread = i32::try_from(busy.0.id()).unwrap();
     let stack = process.stack(thread).unwrap();
-    let functions = process.functions(stack.iter().copied().collect());
+    let functions = process.symbolize(stack.iter().copied().collect());
     assert!(!functions[&stack[0]].name.starts_with("0x"), "{functions:?}");
     // The process resumes after the sample.
-    let ran = || cpu_time_of(busy.0.id(), thread).unwrap().ran;
+    let ran = || thread_cpu_time(busy.0.id(), thread).unwrap().on_cpu;
     let before = ran();
     while ran() == before {
         std::thread::yield_now();
@@ -53,8 +53,8 @@ fn samples_and_symbolizes_busy_process() {
 
 #[test]
 fn cpu_profile_has_symbols_and_can_be_cancelled() {
-    let busy = Busy::start();
-    let ran = || cpu_time_of(busy.0.id(), busy.0.id().cast_signed()).unwrap().ran;
+    let busy = BusyChild::start();
+    let ran = || thread_cpu_time(busy.0.id(), busy.0.id().cast_signed()).unwrap().on_cpu;
     let next = || {
         let before = ran();
         while ran() == before {
@@ -63,7 +63,7 @@ fn cpu_profile_has_symbols_and_can_be_cancelled() {
         true
     };
     let profile = cpu_time(busy.0.id(), Duration::from_millis(100), || (), next).unwrap();
-    let text = unpacked(&profile);
+    let text = gunzip(&profile);
     assert!(text.contains("nanoseconds") && text.contains("libc"), "{text}");
     let error = cpu_time(busy.0.id(), Duration::from_secs(100), || (), || false).unwrap_err();
     assert_eq!(error, "the profile request was cancelled");
@@ -73,15 +73,15 @@ fn cpu_profile_has_symbols_and_can_be_cancelled() {
 /// the permission.
 #[test]
 fn profile_continues_while_another_observer_traces() {
-    let busy = Busy::start();
-    let (id, span) = (busy.0.id(), Duration::from_millis(50));
+    let busy = BusyChild::start();
+    let (id, duration) = (busy.0.id(), Duration::from_millis(50));
     let other = || {
         let pid = nix::unistd::Pid::from_raw(id.cast_signed());
         nix::sys::ptrace::seize(pid, nix::sys::ptrace::Options::empty()).unwrap();
     };
-    assert!(unpacked(&cpu_time(id, span, other, || true).unwrap()).contains("nanoseconds"));
+    assert!(gunzip(&cpu_time(id, duration, other, || true).unwrap()).contains("nanoseconds"));
     // Without the permission from the start, the cause is reported.
-    assert_eq!(cpu_time(id, span, || panic!("must not attach"), || true), Err(refused()));
+    assert_eq!(cpu_time(id, duration, || panic!("must not attach"), || true), Err(ptrace_denied()));
 }
 
 #[test]
@@ -90,7 +90,7 @@ fn groups_identical_stacks_and_appends_tasks() {
     let threads = vec![("w".to_owned(), stack.clone()), ("w".to_owned(), stack)];
     let text = text(threads.clone(), "tasks;others 3\n");
     assert_eq!(text, "2 threads\n\n2 × w\n    0x10 park\n\ntasks;others 3\n");
-    let packed = unpacked(&packed(threads.into_iter(), "tasks;others 3\n").unwrap());
+    let packed = gunzip(&encode_stacks(threads.into_iter(), "tasks;others 3\n").unwrap());
     for part in ["park", "others", "threads"] {
         assert!(packed.contains(part), "{part}");
     }

@@ -10,103 +10,108 @@ use tokio_rustls::TlsConnector;
 
 use super::Route;
 use crate::{
-    connection::{Connections, Encrypted},
-    counters::count,
-    log_throttle::Remark,
+    connection::{Connections, MeshStream},
+    counters::increment,
+    log_throttle::ThrottledLog,
     read_ahead::ReadAhead,
-    socket::prepare,
+    socket::configure_tcp,
 };
 
 #[derive(Debug)]
 pub(crate) struct Dialer {
     pub(crate) connections: Connections,
     /// Recently unreachable endpoints, each with the time at which its ejection ends.
-    avoided: Mutex<HashMap<Endpoint, Instant>>,
-    failures: Remark,
-    refusals: Remark,
+    ejected: Mutex<HashMap<Endpoint, Instant>>,
+    failures: ThrottledLog,
+    rejections: ThrottledLog,
 }
 
 impl Dialer {
     pub(crate) fn new(connections: Connections) -> Self {
         Self {
             connections,
-            avoided: Mutex::default(),
-            failures: Remark::default(),
-            refusals: Remark::default(),
+            ejected: Mutex::default(),
+            failures: ThrottledLog::default(),
+            rejections: ThrottledLog::default(),
         }
     }
 
     /// Opens an authenticated connection to an instance. Returns `None` if none is reachable.
-    pub(crate) async fn dial(&self, route: &Route) -> Option<Encrypted> {
+    pub(crate) async fn dial(&self, route: &Route) -> Option<MeshStream> {
         let upstream = &route.upstream;
-        let limit = upstream.wanted.connect_timeout;
+        let limit = upstream.spec.connect_timeout;
         let mut tried: Vec<&Endpoint> = Vec::new();
-        while tried.len() < self.connections.limits.tries {
-            let Some((callee, endpoint)) = self.next(route, &tried) else { break };
+        while tried.len() < self.connections.limits.max_dial_attempts {
+            let Some((callee, endpoint)) = self.pick_endpoint(route, &tried) else { break };
             let (sni, config) = (&upstream.callees.get(callee)?.sni, route.tls.get(callee)?);
             let error = tokio::select! {
                 result = timeout(limit, connect(endpoint, sni, config)) => match result {
                     Ok(Ok(stream)) => {
-                        self.avoided().remove(endpoint);
+                        self.ejected().remove(endpoint);
                         return Some(stream);
                     }
-                    Ok(Err(error)) => pki::why_refused(&error),
+                    Ok(Err(error)) => pki::describe_handshake_error(&error),
                     Err(_) => format!("timed out after {limit:?}"),
                 },
-                () = self.connections.end.cancelled() => return None,
+                () = self.connections.force_close.cancelled() => return None,
             };
-            count(&self.connections.counters.failed_dials);
-            self.avoid(endpoint);
+            increment(&self.connections.counters.failed_dials);
+            self.eject(endpoint);
             tried.push(endpoint);
-            self.tell(route, &format!("{}:{}: {error}", endpoint.address, endpoint.port));
+            self.log_failure(route, &format!("{}:{}: {error}", endpoint.address, endpoint.port));
         }
         if tried.is_empty() {
-            let why = upstream.obstacle.map(|obstacle| obstacle.to_string());
-            self.tell(
+            let reason = upstream.obstacle.map(|obstacle| obstacle.to_string());
+            self.log_failure(
                 route,
-                &why.unwrap_or_else(|| "no trusted roots to verify its instances".to_owned()),
+                &reason.unwrap_or_else(|| "no trusted roots to verify its instances".to_owned()),
             );
         }
         None
     }
 
-    fn next<'r>(&self, route: &'r Route, tried: &[&Endpoint]) -> Option<(usize, &'r Endpoint)> {
-        let chance = rand::random();
-        let is_new = |endpoint: &Endpoint| !tried.contains(&endpoint);
-        let avoided = self.avoided();
-        if avoided.is_empty() {
-            return choose(&route.upstream, chance, is_new);
+    fn pick_endpoint<'r>(
+        &self,
+        route: &'r Route,
+        tried: &[&Endpoint],
+    ) -> Option<(usize, &'r Endpoint)> {
+        let random = rand::random();
+        let is_untried = |endpoint: &Endpoint| !tried.contains(&endpoint);
+        let ejected = self.ejected();
+        if ejected.is_empty() {
+            return choose(&route.upstream, random, is_untried);
         }
         let now = Instant::now();
-        let is_good = |one: &Endpoint| avoided.get(one).is_none_or(|until| *until <= now);
-        choose(&route.upstream, chance, |one| is_new(one) && is_good(one))
-            .or_else(|| choose(&route.upstream, chance, is_new))
+        let is_available =
+            |endpoint: &Endpoint| ejected.get(endpoint).is_none_or(|until| *until <= now);
+        choose(&route.upstream, random, |endpoint| is_untried(endpoint) && is_available(endpoint))
+            .or_else(|| choose(&route.upstream, random, is_untried))
     }
 
-    fn avoid(&self, endpoint: &Endpoint) {
+    fn eject(&self, endpoint: &Endpoint) {
         let now = Instant::now();
-        let mut avoided = self.avoided();
-        avoided.retain(|_, until| *until > now);
-        avoided.insert(endpoint.clone(), now + self.connections.limits.avoid);
+        let mut ejected = self.ejected();
+        ejected.retain(|_, until| *until > now);
+        ejected.insert(endpoint.clone(), now + self.connections.limits.ejection_time);
     }
 
-    fn avoided(&self) -> MutexGuard<'_, HashMap<Endpoint, Instant>> {
-        self.avoided.lock()
+    fn ejected(&self) -> MutexGuard<'_, HashMap<Endpoint, Instant>> {
+        self.ejected.lock()
     }
 
     /// Logs a connection that the upstream closed without responding. The upstream verifies and
     /// authorizes us only after our side of the handshake completes, so the application cannot see
     /// the cause.
-    pub(crate) fn unanswered(&self, route: &Route, error: &io::Error) {
-        self.refusals.say(format_args!(
+    pub(crate) fn log_early_close(&self, route: &Route, error: &io::Error) {
+        self.rejections.warn(format_args!(
             "{} closed the connection without responding ({}): see `consul intention check`",
-            route.upstream.wanted,
-            pki::why_refused(error)
+            route.upstream.spec,
+            pki::describe_handshake_error(error)
         ));
     }
 
-    fn tell(&self, route: &Route, why: &str) {
-        self.failures.say(format_args!("cannot reach {}: {why}", route.upstream.wanted));
+    fn log_failure(&self, route: &Route, reason: &str) {
+        self.failures.warn(format_args!("cannot reach {}: {reason}", route.upstream.spec));
     }
 }
 
@@ -114,9 +119,9 @@ async fn connect(
     endpoint: &Endpoint,
     sni: &str,
     config: &Arc<ClientConfig>,
-) -> io::Result<Encrypted> {
+) -> io::Result<MeshStream> {
     let stream = TcpStream::connect((&*endpoint.address, endpoint.port)).await?;
-    prepare(&stream);
+    configure_tcp(&stream);
     let connector = TlsConnector::from(Arc::clone(config));
     let stream = connector.connect(pki::sni(sni), ReadAhead::new(stream)).await?;
     Ok(stream.into())

@@ -18,8 +18,8 @@ pub(crate) struct Backend {
 }
 
 impl Backend {
-    /// Starts a server that echoes all input and then sends `greeting` after EOF.
-    pub(crate) async fn start(greeting: &'static str) -> Self {
+    /// Starts a server that echoes all input and then sends `trailer` after EOF.
+    pub(crate) async fn start(trailer: &'static str) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
         let accepted = Arc::new(AtomicUsize::new(0));
@@ -33,7 +33,7 @@ impl Backend {
                 connections.spawn(async move {
                     let (mut reader, mut writer) = stream.split();
                     if tokio::io::copy(&mut reader, &mut writer).await.is_ok() {
-                        let _ = writer.write_all(greeting.as_bytes()).await;
+                        let _ = writer.write_all(trailer.as_bytes()).await;
                         let _ = writer.shutdown().await;
                     }
                 });
@@ -49,13 +49,13 @@ impl Backend {
 }
 
 /// Sends `text`, half-closes, and returns the full response.
-pub(crate) async fn say(
+pub(crate) async fn round_trip(
     stream: &mut (impl AsyncReadExt + AsyncWriteExt + Unpin),
     text: &str,
 ) -> std::io::Result<String> {
     stream.write_all(text.as_bytes()).await?;
     stream.shutdown().await?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await?;
-    Ok(answer)
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await?;
+    Ok(response)
 }

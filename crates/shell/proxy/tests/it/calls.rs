@@ -3,10 +3,10 @@
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::{
-    backend::{Backend, say},
+    backend::{Backend, round_trip},
     cluster::Cluster,
-    patience::{soon, until},
     sidecar::{Sidecar, connect, free_port, open_plan, plan, upstream},
+    wait::{until, with_timeout},
 };
 
 #[tokio::test]
@@ -14,9 +14,9 @@ async fn bytes_pass_unchanged_in_both_directions() {
     let (home, backend) = (Cluster::new("home"), Backend::start("").await);
     let (public, local) = (free_port().await, free_port().await);
     let db = Sidecar::start(open_plan("db", &home, public, backend.port), home.identity("db"));
-    let mut of_web = plan("web", &home);
-    of_web.upstreams = vec![upstream("db", "", local, &home.uri("db"), &[public])];
-    let web = Sidecar::start(of_web, home.identity("web"));
+    let mut web_plan = plan("web", &home);
+    web_plan.upstreams = vec![upstream("db", "", local, &home.uri("db"), &[public])];
+    let web = Sidecar::start(web_plan, home.identity("web"));
 
     // Larger than all buffers on the path, so both directions must flow concurrently.
     let sent: Vec<u8> =
@@ -27,9 +27,10 @@ async fn bytes_pass_unchanged_in_both_directions() {
         writer.shutdown().await.unwrap();
     };
     let mut received = Vec::new();
-    let (_, read) =
-        soon("the transfer", async { tokio::join!(writing, reader.read_to_end(&mut received)) })
-            .await;
+    let (_, read) = with_timeout("the transfer", async {
+        tokio::join!(writing, reader.read_to_end(&mut received))
+    })
+    .await;
     read.unwrap();
     assert!(received == sent);
     assert_eq!(backend.accepted(), 1);
@@ -49,45 +50,48 @@ async fn half_closed_client_receives_response() {
     let (home, backend) = (Cluster::new("home"), Backend::start(", and good bye").await);
     let (public, local) = (free_port().await, free_port().await);
     let _db = Sidecar::start(open_plan("db", &home, public, backend.port), home.identity("db"));
-    let mut of_web = plan("web", &home);
-    of_web.upstreams = vec![upstream("db", "", local, &home.uri("db"), &[public])];
-    let _web = Sidecar::start(of_web, home.identity("web"));
-    assert_eq!(say(&mut connect(local).await, "hello").await.unwrap(), "hello, and good bye");
+    let mut web_plan = plan("web", &home);
+    web_plan.upstreams = vec![upstream("db", "", local, &home.uri("db"), &[public])];
+    let _web = Sidecar::start(web_plan, home.identity("web"));
+    assert_eq!(
+        round_trip(&mut connect(local).await, "hello").await.unwrap(),
+        "hello, and good bye"
+    );
 }
 
 #[tokio::test]
 async fn peer_upstream_is_verified_against_its_trust_domain() {
     let (home, east) = (Cluster::new("home"), Cluster::new("east"));
     let backend = Backend::start("").await;
-    let (public, local, false_local) = (free_port().await, free_port().await, free_port().await);
-    let mut of_db = open_plan("db", &east, public, backend.port);
-    of_db.inbound.as_mut().unwrap().default = mesh::DefaultPolicy::Set(true);
-    crate::sidecar::let_peer_call(&mut of_db, home.bundle("home-as-east-calls-it"));
-    let _db = Sidecar::start(of_db, east.identity("db"));
-    let mut of_web = plan("web", &home);
-    of_web.trust.peers.insert("east".into(), east.bundle("east"));
-    of_web.upstreams = vec![
+    let (public, local, spoofed_local) = (free_port().await, free_port().await, free_port().await);
+    let mut db_plan = open_plan("db", &east, public, backend.port);
+    db_plan.inbound.as_mut().unwrap().default = mesh::DefaultPolicy::Set(true);
+    crate::sidecar::trust_peer(&mut db_plan, home.bundle("home-as-east-calls-it"));
+    let _db = Sidecar::start(db_plan, east.identity("db"));
+    let mut web_plan = plan("web", &home);
+    web_plan.trust.peers.insert("east".into(), east.bundle("east"));
+    web_plan.upstreams = vec![
         upstream("db", "east", local, &east.uri("db"), &[public]),
         // The peer claims that its db has our db's identity.
-        upstream("db", "east", false_local, &home.uri("db"), &[public]),
+        upstream("db", "east", spoofed_local, &home.uri("db"), &[public]),
     ];
-    let web = Sidecar::start(of_web, home.identity("web"));
-    assert_eq!(say(&mut connect(local).await, "hello").await.unwrap(), "hello");
-    assert!(say(&mut connect(false_local).await, "hello").await.is_err());
+    let web = Sidecar::start(web_plan, home.identity("web"));
+    assert_eq!(round_trip(&mut connect(local).await, "hello").await.unwrap(), "hello");
+    assert!(round_trip(&mut connect(spoofed_local).await, "hello").await.is_err());
     assert_eq!((backend.accepted(), web.counters.read().failed_calls), (1, 1));
 }
 
 #[tokio::test]
 async fn fails_over_to_next_instance() {
     let (home, backend) = (Cluster::new("home"), Backend::start("").await);
-    let (public, gone, local) = (free_port().await, free_port().await, free_port().await);
+    let (public, unreachable, local) = (free_port().await, free_port().await, free_port().await);
     let _db = Sidecar::start(open_plan("db", &home, public, backend.port), home.identity("db"));
-    let mut of_web = plan("web", &home);
-    of_web.upstreams = vec![upstream("db", "", local, &home.uri("db"), &[gone, public])];
-    let web = Sidecar::start(of_web, home.identity("web"));
+    let mut web_plan = plan("web", &home);
+    web_plan.upstreams = vec![upstream("db", "", local, &home.uri("db"), &[unreachable, public])];
+    let web = Sidecar::start(web_plan, home.identity("web"));
     drop(connect(public).await);
     for _ in 0..20 {
-        assert_eq!(say(&mut connect(local).await, "hello").await.unwrap(), "hello");
+        assert_eq!(round_trip(&mut connect(local).await, "hello").await.unwrap(), "hello");
     }
     assert!(
         web.counters.read().failed_dials <= 2,
@@ -100,11 +104,12 @@ async fn fails_over_to_next_instance() {
 async fn rejects_upstream_with_wrong_identity() {
     let (home, backend) = (Cluster::new("home"), Backend::start("").await);
     let (public, local) = (free_port().await, free_port().await);
-    let _spy = Sidecar::start(open_plan("spy", &home, public, backend.port), home.identity("spy"));
-    let mut of_web = plan("web", &home);
-    of_web.upstreams = vec![upstream("db", "", local, &home.uri("db"), &[public])];
-    let _web = Sidecar::start(of_web, home.identity("web"));
+    let _impostor =
+        Sidecar::start(open_plan("spy", &home, public, backend.port), home.identity("spy"));
+    let mut web_plan = plan("web", &home);
+    web_plan.upstreams = vec![upstream("db", "", local, &home.uri("db"), &[public])];
+    let _web = Sidecar::start(web_plan, home.identity("web"));
     drop(connect(public).await);
-    assert!(say(&mut connect(local).await, "hello").await.is_err());
+    assert!(round_trip(&mut connect(local).await, "hello").await.is_err());
     assert_eq!(backend.accepted(), 0);
 }

@@ -37,7 +37,7 @@ impl Cluster {
     pub(crate) fn rotate(&mut self) {
         let mut next = new_root(self.name, &CaSettings::default(), now()).unwrap();
         let last = self.roots.last().unwrap();
-        pki::vouch(&last.root, &last.private_key, &mut next.root, now()).unwrap();
+        pki::attach_cross_signed(&last.root, &last.private_key, &mut next.root, now()).unwrap();
         self.roots.push(next);
     }
 
@@ -60,12 +60,13 @@ impl Cluster {
     }
 
     /// Issues a one-hour certificate at the given time, in Unix seconds.
-    pub(crate) fn leaf(&self, uri: &str, at: u64) -> Leaf {
+    pub(crate) fn leaf(&self, uri: &str, issued_at: u64) -> Leaf {
         let new = request_service(uri).unwrap();
         let request = ServiceRequest::read(&new.csr_pem).unwrap();
         let NewRoot { root, private_key } = self.roots.last().unwrap();
         let datacenter = request.service().datacenter.to_string();
-        let leaf = issue_service(root, private_key, &request, &datacenter, at, LIFETIME).unwrap();
+        let leaf =
+            issue_service(root, private_key, &request, &datacenter, issued_at, LIFETIME).unwrap();
         Leaf { chain_pem: leaf.chain_pem, private_key: new.private_key }
     }
 }

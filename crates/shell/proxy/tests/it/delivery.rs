@@ -10,15 +10,15 @@ use tokio_rustls::client::TlsStream;
 
 use crate::{
     cluster::Cluster,
-    patience::{soon, until},
-    sidecar::{Sidecar, connect, free_port, knock, open_plan, plan, upstream},
+    sidecar::{Sidecar, connect, connect_tls, free_port, open_plan, plan, upstream},
+    wait::{until, with_timeout},
 };
 
 /// More than the reader's receive buffer, so that most of it waits in the proxy's send buffer.
 const SIZE: usize = 40_000;
 
 /// Creates a socket with a receive buffer of a few kilobytes.
-fn narrow() -> TcpSocket {
+fn small_buffer_socket() -> TcpSocket {
     let socket = TcpSocket::new_v4().unwrap();
     socket.set_recv_buffer_size(2_048).unwrap();
     socket
@@ -27,19 +27,20 @@ fn narrow() -> TcpSocket {
 /// Reads to the end, and returns the byte count and how the stream ended.
 async fn read_all(stream: &mut TcpStream) -> (usize, Result<(), ErrorKind>) {
     let mut bytes = Vec::new();
-    let end: io::Result<usize> = soon("the end", stream.read_to_end(&mut bytes)).await;
+    let end: io::Result<usize> = with_timeout("the end", stream.read_to_end(&mut bytes)).await;
     (bytes.len(), end.map(drop).map_err(|error| error.kind()))
 }
 
 /// Sets up a client that has sent [`SIZE`] bytes to an application that has read none.
 async fn upload() -> (Sidecar, TlsStream<TcpStream>, TcpStream) {
-    let (home, port, application) = (Cluster::new("home"), free_port().await, narrow());
+    let (home, port, application) =
+        (Cluster::new("home"), free_port().await, small_buffer_socket());
     application.bind(([127, 0, 0, 1], 0).into()).unwrap();
     let application = application.listen(1).unwrap();
-    let own = application.local_addr().unwrap().port();
-    let db = Sidecar::start(open_plan("db", &home, port, own), home.identity("db"));
-    let mut caller = knock(port, &home.identity("web"), &home, "db").await.unwrap();
-    let (mut stream, _) = soon("the call", application.accept()).await.unwrap();
+    let app_port = application.local_addr().unwrap().port();
+    let db = Sidecar::start(open_plan("db", &home, port, app_port), home.identity("db"));
+    let mut caller = connect_tls(port, &home.identity("web"), &home, "db").await.unwrap();
+    let (mut stream, _) = with_timeout("the call", application.accept()).await.unwrap();
     // Reading consumes session tickets, which would turn the caller's close into a reset.
     stream.write_all(b"x").await.unwrap();
     caller.read_u8().await.unwrap();
@@ -70,15 +71,16 @@ async fn eof_inside_record_delivers_complete_records_then_resets() {
 async fn response_before_reset_passes_both_proxies() {
     let (home, public, local) = (Cluster::new("home"), free_port().await, free_port().await);
     let application = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let own = application.local_addr().unwrap().port();
-    let db = Sidecar::start(open_plan("db", &home, public, own), home.identity("db"));
+    let app_port = application.local_addr().unwrap().port();
+    let db = Sidecar::start(open_plan("db", &home, public, app_port), home.identity("db"));
     drop(connect(public).await);
-    let mut of_web = plan("web", &home);
-    of_web.upstreams = vec![upstream("db", "", local, &home.uri("db"), &[public])];
-    let _web = Sidecar::start(of_web, home.identity("web"));
-    let dial = || async { narrow().connect(([127, 0, 0, 1], local).into()).await.ok() };
+    let mut web_plan = plan("web", &home);
+    web_plan.upstreams = vec![upstream("db", "", local, &home.uri("db"), &[public])];
+    let _web = Sidecar::start(web_plan, home.identity("web"));
+    let dial =
+        || async { small_buffer_socket().connect(([127, 0, 0, 1], local).into()).await.ok() };
     let mut caller = until("connecting", dial).await;
-    let (mut stream, _) = soon("the call", application.accept()).await.unwrap();
+    let (mut stream, _) = with_timeout("the call", application.accept()).await.unwrap();
     stream.write_all(&vec![7; SIZE]).await.unwrap();
     let is_relayed =
         || async { (db.counters.read().inbound_bytes_sent == SIZE as u64).then_some(()) };

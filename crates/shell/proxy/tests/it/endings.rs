@@ -9,24 +9,24 @@ use tokio::{
 };
 
 use crate::{
-    backend::{Backend, say},
+    backend::{Backend, round_trip},
     cluster::Cluster,
-    patience::soon,
-    sidecar::{Sidecar, at, connect, free_port, knock, open_plan, plan, upstream},
+    sidecar::{Sidecar, connect, connect_tls, free_port, loopback, open_plan, plan, upstream},
+    wait::with_timeout,
 };
 
 #[tokio::test]
 async fn shutdown_drains_open_connections() {
     let (home, backend, port) = (Cluster::new("home"), Backend::start("").await, free_port().await);
     let db = Sidecar::start(open_plan("db", &home, port, backend.port), home.identity("db"));
-    let mut open = knock(port, &home.identity("web"), &home, "db").await.unwrap();
+    let mut open = connect_tls(port, &home.identity("web"), &home, "db").await.unwrap();
     open.write_all(b"x").await.unwrap();
     assert_eq!(open.read_u8().await.unwrap(), b'x');
     drop(db.stop);
     let refused = || async { TcpStream::connect(("127.0.0.1", port)).await.err() };
-    crate::patience::until("the listener is closed", refused).await;
-    assert_eq!(say(&mut open, "last words").await.unwrap(), "last words");
-    soon("proxy shutdown", db.task).await.unwrap();
+    crate::wait::until("the listener is closed", refused).await;
+    assert_eq!(round_trip(&mut open, "last words").await.unwrap(), "last words");
+    with_timeout("proxy shutdown", db.task).await.unwrap();
 }
 
 #[tokio::test]
@@ -35,12 +35,12 @@ async fn shutdown_resets_connections_after_drain_timeout() {
     let plan = open_plan("db", &home, port, backend.port);
     let limits = Limits { drain: Duration::from_millis(50), ..Limits::default() };
     let db = Sidecar::with(plan, home.identity("db"), PlanAlone, limits);
-    let mut open = knock(port, &home.identity("web"), &home, "db").await.unwrap();
+    let mut open = connect_tls(port, &home.identity("web"), &home, "db").await.unwrap();
     open.write_all(b"x").await.unwrap();
     assert_eq!(open.read_u8().await.unwrap(), b'x');
     drop(db.stop);
-    assert!(soon("the connection is reset", open.read_u8()).await.is_err());
-    soon("proxy shutdown", db.task).await.unwrap();
+    assert!(with_timeout("the connection is reset", open.read_u8()).await.is_err());
+    with_timeout("proxy shutdown", db.task).await.unwrap();
 }
 
 #[tokio::test]
@@ -48,20 +48,20 @@ async fn truncated_response_resets_client() {
     let home = Cluster::new("home");
     let application = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let (public, local) = (free_port().await, free_port().await);
-    let own = application.local_addr().unwrap().port();
-    let _db = Sidecar::start(open_plan("db", &home, public, own), home.identity("db"));
-    let mut of_web = plan("web", &home);
-    of_web.upstreams = vec![upstream("db", "", local, &home.uri("db"), &[public])];
-    let _web = Sidecar::start(of_web, home.identity("web"));
+    let app_port = application.local_addr().unwrap().port();
+    let _db = Sidecar::start(open_plan("db", &home, public, app_port), home.identity("db"));
+    let mut web_plan = plan("web", &home);
+    web_plan.upstreams = vec![upstream("db", "", local, &home.uri("db"), &[public])];
+    let _web = Sidecar::start(web_plan, home.identity("web"));
     let mut caller = connect(local).await;
-    let (mut stream, _) = soon("the call", application.accept()).await.unwrap();
+    let (mut stream, _) = with_timeout("the call", application.accept()).await.unwrap();
     stream.write_all(b"half").await.unwrap();
     let mut half = [0; 4];
     caller.read_exact(&mut half).await.unwrap();
     stream.set_zero_linger().unwrap();
     drop(stream);
     assert!(
-        soon("the connection is reset", caller.read_u8())
+        with_timeout("the connection is reset", caller.read_u8())
             .await
             .is_err_and(|error| { error.kind() == std::io::ErrorKind::ConnectionReset })
     );
@@ -69,10 +69,10 @@ async fn truncated_response_resets_client() {
 
 #[tokio::test]
 async fn unreachable_application_resets_client() {
-    let (home, port, nobody) = (Cluster::new("home"), free_port().await, free_port().await);
-    let db = Sidecar::start(open_plan("db", &home, port, nobody), home.identity("db"));
-    let mut open = knock(port, &home.identity("web"), &home, "db").await.unwrap();
-    assert!(soon("the reset", say(&mut open, "hello")).await.is_err());
+    let (home, port, closed_port) = (Cluster::new("home"), free_port().await, free_port().await);
+    let db = Sidecar::start(open_plan("db", &home, port, closed_port), home.identity("db"));
+    let mut open = connect_tls(port, &home.identity("web"), &home, "db").await.unwrap();
+    assert!(with_timeout("the reset", round_trip(&mut open, "hello")).await.is_err());
     assert_eq!(db.counters.read().failed_applications, 1);
 }
 
@@ -82,12 +82,12 @@ async fn retries_bind_until_address_is_free() {
     let occupant = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = occupant.local_addr().unwrap().port();
     let mut plan = open_plan("db", &home, port, backend.port);
-    plan.inbound.as_mut().unwrap().listen = at(port);
+    plan.inbound.as_mut().unwrap().listen = loopback(port);
     let _db = Sidecar::start(plan, home.identity("db"));
     drop(occupant);
     let web = home.identity("web");
-    let answer = crate::patience::until("a response", || async {
+    let response = crate::wait::until("a response", || async {
         crate::sidecar::call(port, &web, &home).await.ok()
     });
-    assert_eq!(answer.await, "hello");
+    assert_eq!(response.await, "hello");
 }

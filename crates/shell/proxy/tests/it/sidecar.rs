@@ -3,7 +3,8 @@
 use std::{sync::Arc, time::Duration};
 
 use mesh::{
-    Application, Callee, DefaultPolicy, Endpoint, Inbound, Listen, Plan, Trust, Upstream, Wanted,
+    Application, DefaultPolicy, Endpoint, EndpointGroup, Inbound, Listen, Plan, Trust, Upstream,
+    UpstreamSpec,
 };
 use model::{Tenancy, peering::TrustBundle};
 use pki::ServiceIdentity;
@@ -16,7 +17,7 @@ use tokio::{
 use tokio_rustls::{TlsConnector, client::TlsStream};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use crate::{backend::say, cluster::Cluster, patience::until};
+use crate::{backend::round_trip, cluster::Cluster, wait::until};
 
 pub(crate) struct Sidecar {
     pub(crate) settings: watch::Sender<Settings>,
@@ -59,7 +60,7 @@ pub(crate) async fn free_port() -> u16 {
     TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().port()
 }
 
-pub(crate) fn at(port: u16) -> Listen {
+pub(crate) fn loopback(port: u16) -> Listen {
     Listen { address: "127.0.0.1".into(), port }
 }
 
@@ -70,7 +71,7 @@ pub(crate) fn plan(service: &str, cluster: &Cluster) -> Plan {
         tenancy: Tenancy::default(),
         inbound: None,
         upstreams: Vec::new(),
-        trust: Trust { own: cluster.bundle(""), ..Trust::default() },
+        trust: Trust { local: cluster.bundle(""), ..Trust::default() },
         warnings: Vec::new(),
     }
 }
@@ -78,8 +79,8 @@ pub(crate) fn plan(service: &str, cluster: &Cluster) -> Plan {
 /// Returns a plan that allows all services of the local cluster.
 pub(crate) fn open_plan(service: &str, cluster: &Cluster, port: u16, application: u16) -> Plan {
     let inbound = Inbound {
-        listen: at(port),
-        application: Application::Tcp(at(application)),
+        listen: loopback(port),
+        application: Application::Tcp(loopback(application)),
         application_timeout: Duration::from_secs(20),
         handshake_timeout: Duration::from_secs(60),
         rules: Vec::new(),
@@ -91,18 +92,18 @@ pub(crate) fn open_plan(service: &str, cluster: &Cluster, port: u16, application
 /// Returns an upstream with identity `id` and an instance at each of `ports`.
 pub(crate) fn upstream(name: &str, peer: &str, local: u16, id: &str, ports: &[u16]) -> Upstream {
     let endpoint = |port: &u16| Endpoint { address: "127.0.0.1".into(), port: *port, weight: 1 };
-    let callee = Callee {
+    let callee = EndpointGroup {
         sni: format!("{name}.default.dc1.internal.x").into(),
         ids: vec![id.into()],
         endpoints: ports.iter().map(endpoint).collect(),
     };
-    let mut wanted = Wanted::plain(name, at(local));
-    wanted.peer = peer.into();
-    Upstream { wanted, callees: vec![callee], obstacle: None }
+    let mut spec = UpstreamSpec::plain(name, loopback(local));
+    spec.peer = peer.into();
+    Upstream { spec, callees: vec![callee], obstacle: None }
 }
 
 /// Trusts a peer's services as inbound clients.
-pub(crate) fn let_peer_call(plan: &mut Plan, bundle: Arc<TrustBundle>) {
+pub(crate) fn trust_peer(plan: &mut Plan, bundle: Arc<TrustBundle>) {
     plan.trust.callers.insert(bundle.peer_name.clone());
     plan.trust.peers.insert(bundle.peer_name.clone(), bundle);
 }
@@ -113,7 +114,7 @@ pub(crate) async fn connect(port: u16) -> TcpStream {
 }
 
 /// Opens a mutual TLS connection as `identity`, expecting `service` of the cluster `callee`.
-pub(crate) async fn knock(
+pub(crate) async fn connect_tls(
     port: u16,
     identity: &ServiceIdentity,
     callee: &Cluster,
@@ -129,5 +130,5 @@ pub(crate) async fn call(
     identity: &ServiceIdentity,
     callee: &Cluster,
 ) -> std::io::Result<String> {
-    say(&mut knock(port, identity, callee, "db").await?, "hello").await
+    round_trip(&mut connect_tls(port, identity, callee, "db").await?, "hello").await
 }

@@ -9,10 +9,10 @@ use tokio::{
 };
 
 use crate::{
-    backend::{Backend, say},
+    backend::{Backend, round_trip},
     cluster::Cluster,
-    patience::{PATIENCE, soon, until},
     sidecar::{Sidecar, connect, free_port, open_plan, upstream},
+    wait::{TEST_TIMEOUT, until, with_timeout},
 };
 
 /// Suspends a proxy that is its own upstream. Returns it with the upstream's port, and a connection
@@ -38,17 +38,17 @@ async fn suspended(backend: &Backend, drain: Duration) -> (Sidecar, u16, TcpStre
 #[tokio::test]
 async fn a_short_suspension_closes_listeners_and_keeps_connections() {
     let backend = Backend::start("").await;
-    let (db, local, mut open) = suspended(&backend, PATIENCE).await;
+    let (db, local, mut open) = suspended(&backend, TEST_TIMEOUT).await;
     db.suspended.send_replace(false);
-    let call = || async { say(&mut connect(local).await, "new").await.ok() };
+    let call = || async { round_trip(&mut connect(local).await, "new").await.ok() };
     assert_eq!(until("calls work again", call).await, "new");
-    assert_eq!(say(&mut open, "old").await.unwrap(), "old");
+    assert_eq!(round_trip(&mut open, "old").await.unwrap(), "old");
 }
 
 #[tokio::test]
 async fn a_long_suspension_resets_open_connections() {
     let backend = Backend::start("").await;
     let (_db, _, mut open) = suspended(&backend, Duration::from_millis(50)).await;
-    let end = soon("the reset", open.read_u8()).await.unwrap_err();
+    let end = with_timeout("the reset", open.read_u8()).await.unwrap_err();
     assert_eq!(end.kind(), std::io::ErrorKind::ConnectionReset);
 }

@@ -7,14 +7,14 @@ use serde_json::Value;
 use crate::{
     backend::Backend,
     cluster::{Cluster, now},
-    patience::soon,
-    sidecar::{Sidecar, call, free_port, let_peer_call, open_plan},
+    sidecar::{Sidecar, call, free_port, open_plan, trust_peer},
+    wait::with_timeout,
 };
 
 const TABLE: &str = include_str!("../../../../pure/mesh/tests/data/calls.json");
 
-fn entry(typed: &Value) -> ConfigEntry {
-    let mut entry = ConfigEntry::decode(typed).unwrap();
+fn entry(json: &Value) -> ConfigEntry {
+    let mut entry = ConfigEntry::decode(json).unwrap();
     entry.set_tenancy(&Tenancy::default());
     entry.normalise().unwrap();
     entry
@@ -28,11 +28,11 @@ async fn authorization_matches_mesh_test_table() {
     for group in table["groups"].as_array().unwrap() {
         let (backend, public) = (Backend::start("").await, free_port().await);
         let mut plan = open_plan("db", home, public, backend.port);
-        let_peer_call(&mut plan, east.bundle("east"));
+        trust_peer(&mut plan, east.bundle("east"));
         let entries: Vec<ConfigEntry> =
             group["entries"].as_array().unwrap().iter().map(entry).collect();
         let inbound = plan.inbound.as_mut().unwrap();
-        inbound.rules = mesh::rules(&entries, &Service::plain("db"));
+        inbound.rules = mesh::rules(&entries, &Service::in_default_tenancy("db"));
         if let Some(policy) = group["policy"].as_str() {
             inbound.default = DefaultPolicy::Set(policy == "allow");
         }
@@ -45,11 +45,11 @@ async fn authorization_matches_mesh_test_table() {
             let uri = caller.replace(&format!("{{{}}}", cluster.name), &domain);
             let before = backend.accepted();
             let identity = cluster.leaf(&uri, now()).identity();
-            let answer = soon("a response", call(public, &identity, home)).await;
-            let about = format!("{}: {case}: {answer:?}", group["name"]);
+            let response = with_timeout("a response", call(public, &identity, home)).await;
+            let context = format!("{}: {case}: {response:?}", group["name"]);
             let allowed = case["allowed"].as_bool().unwrap();
-            assert_eq!(answer.is_ok_and(|answer| answer == "hello"), allowed, "{about}");
-            assert_eq!(backend.accepted() - before, usize::from(allowed), "{about}");
+            assert_eq!(response.is_ok_and(|response| response == "hello"), allowed, "{context}");
+            assert_eq!(backend.accepted() - before, usize::from(allowed), "{context}");
         }
     }
 }

@@ -6,10 +6,10 @@ use mesh::Bind;
 use tokio::net::UnixStream;
 
 use crate::{
-    backend::{Backend, say},
+    backend::{Backend, round_trip},
     cluster::Cluster,
-    patience::{soon, until},
     sidecar::{Sidecar, connect, free_port, open_plan, plan, upstream},
+    wait::{until, with_timeout},
 };
 
 #[tokio::test]
@@ -23,20 +23,21 @@ async fn replaces_stale_socket_but_keeps_other_files() {
         ["a-file", "b-invalid", "c-socket"].map(|name| folder.path().join(name));
     std::fs::write(&file, "data").unwrap();
     drop(std::os::unix::net::UnixListener::bind(&socket).unwrap());
-    let mut of_web = plan("web", &home);
+    let mut web_plan = plan("web", &home);
     for (path, mode) in [(&file, ""), (&invalid, "rw"), (&socket, "0640")] {
-        let mut one = upstream("db", "", 0, &home.uri("db"), &[public]);
-        one.wanted.listen = Bind::Unix { path: path.to_str().unwrap().into(), mode: mode.into() };
-        of_web.upstreams.push(one);
+        let mut db_upstream = upstream("db", "", 0, &home.uri("db"), &[public]);
+        db_upstream.spec.listen =
+            Bind::Unix { path: path.to_str().unwrap().into(), mode: mode.into() };
+        web_plan.upstreams.push(db_upstream);
     }
-    let web = Sidecar::start(of_web, home.identity("web"));
+    let web = Sidecar::start(web_plan, home.identity("web"));
     let mut caller =
         until("connecting", || async { UnixStream::connect(&socket).await.ok() }).await;
-    assert_eq!(say(&mut caller, "hello").await.unwrap(), "hello");
+    assert_eq!(round_trip(&mut caller, "hello").await.unwrap(), "hello");
     assert_eq!(socket.metadata().unwrap().permissions().mode() & 0o777, 0o640);
     assert!(!invalid.exists());
     drop(web.stop);
-    soon("proxy shutdown", web.task).await.unwrap();
+    with_timeout("proxy shutdown", web.task).await.unwrap();
     assert!(!socket.exists());
     assert_eq!(std::fs::read_to_string(&file).unwrap(), "data");
 }

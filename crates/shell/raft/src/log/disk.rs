@@ -6,9 +6,9 @@
 
 pub(super) mod folder;
 mod frame;
+mod legacy;
 mod opening;
 mod plan;
-mod released;
 mod segment;
 mod torn_tail;
 mod watermark;
@@ -28,21 +28,21 @@ use crate::{
     stored::{self, StoredError, StoredLogId, StoredVote},
     types::{Entry, LogId},
 };
-use folder::{Directory, Folder, Memory, Name};
-use opening::{RESTORE, damaged, load, make, missing_segment, refused};
+use folder::{Directory, Folder, LogFileName, MemoryFolder};
+use opening::{RESTORE_HINT, create_log, damaged, io_error, load, missing_segment};
 use plan::Plan;
-use segment::{Rows, Segment};
+use segment::{MetadataRows, Segment};
 use watermark::Watermark;
 
 /// Default for [`Disk::segment_bytes`]; only tests override it.
 const SEGMENT_BYTES: u64 = 8 << 20;
 
 /// Maximum number of segments removed per commit.
-const REMOVED_AT_ONCE: usize = 4;
+const MAX_REMOVALS_PER_COMMIT: usize = 4;
 
 /// Key of a Raft log metadata record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum About {
+pub(crate) enum MetadataKey {
     /// This server's Raft ID, written when the log is created.
     Server,
     /// This server's latest vote.
@@ -57,7 +57,7 @@ pub(crate) enum About {
 #[derive(Debug)]
 pub(super) enum Change {
     Append(u64, Vec<u8>),
-    Set(About, Vec<u8>),
+    Set(MetadataKey, Vec<u8>),
     /// Removes the entry with this index and all after it.
     RemoveFrom(u64),
     /// Removes the entry with this index and all before it.
@@ -95,9 +95,9 @@ struct Log {
     /// Earlier segments, oldest first.
     older: Vec<Arc<Segment>>,
     current: Segment,
-    rows: Rows,
+    rows: MetadataRows,
     /// `true` if the active segment may have bytes after its last complete frame.
-    has_rest: bool,
+    has_trailing_bytes: bool,
 }
 
 impl Log {
@@ -113,33 +113,33 @@ impl Log {
 }
 
 /// Returns the index of the last purged entry.
-fn purged(rows: &Rows) -> Option<u64> {
-    let id = stored::decode::<StoredLogId>(rows.get(&About::Purged)?).ok()?;
+fn purged(rows: &MetadataRows) -> Option<u64> {
+    let id = stored::decode::<StoredLogId>(rows.get(&MetadataKey::Purged)?).ok()?;
     Some(LogId::from(id).index)
 }
 
 impl Disk {
     /// Creates a log that is held only in memory.
     pub(crate) fn in_memory() -> Result<Self, OpenError> {
-        Self::over("raft log in memory".into(), Arc::new(Memory::default()))
+        Self::open_in("raft log in memory".into(), Arc::new(MemoryFolder::default()))
     }
 
     /// Opens or creates the log whose active segment is at `path`.
     pub(crate) fn open(path: &Path) -> Result<Self, OpenError> {
-        Self::over(path.into(), Arc::new(Directory::of(path)))
+        Self::open_in(path.into(), Arc::new(Directory::new(path)))
     }
 
     /// Opens or creates the log in `folder`. `name` is used in error messages.
-    pub(crate) fn over(name: PathBuf, folder: Arc<dyn Folder>) -> Result<Self, OpenError> {
+    pub(crate) fn open_in(name: PathBuf, folder: Arc<dyn Folder>) -> Result<Self, OpenError> {
         let found = load(&folder, &name)?;
         watermark::check(&*folder, found.as_ref(), &name)?;
         let is_new = found.is_none();
         let log = match found {
             Some(log) => {
-                torn_tail::report(&log, &name).map_err(|error| refused("read", &name, error))?;
+                torn_tail::report(&log, &name).map_err(|error| io_error("read", &name, error))?;
                 log
             }
-            None => make(folder).map_err(|error| refused("write", &name, error))?,
+            None => create_log(folder).map_err(|error| io_error("write", &name, error))?,
         };
         let (log, reclaimer) = (Mutex::new(Some(log)), Reclaimer::default());
         let watermark = Watermark::default();
@@ -149,25 +149,25 @@ impl Disk {
     /// Recovers the log's state and rejects a log inconsistent with `snapshot`, the index of the
     /// latest snapshot.
     pub(crate) fn recover(&self, snapshot: Option<u64>) -> Result<Recovered, OpenError> {
-        let log = self.log().map_err(|source| refused("read", &self.name, source))?;
+        let log = self.log().map_err(|source| io_error("read", &self.name, source))?;
         if let Some((number, lost)) = missing_segment(&log) {
             let reason = format!("it is missing, and with it the log before entry {lost}");
-            return Err(damaged(&Name::Older(number).beside(&self.name), reason));
+            return Err(damaged(&LogFileName::Older(number).to_path(&self.name), reason));
         }
         let damaged = |reason| damaged(&self.name, reason);
-        let recovered = self.recovered(snapshot).map_err(|source| match source.kind() {
+        let recovered = self.try_recover(snapshot).map_err(|source| match source.kind() {
             io::ErrorKind::InvalidData => damaged(source.to_string()),
-            _ => refused("read", &self.name, source),
+            _ => io_error("read", &self.name, source),
         })?;
         recovered.map_err(damaged)
     }
 
-    fn recovered(&self, snapshot: Option<u64>) -> io::Result<Result<Recovered, String>> {
+    fn try_recover(&self, snapshot: Option<u64>) -> io::Result<Result<Recovered, String>> {
         let view = self.view()?;
-        let Some(server) = view.about(About::Server)? else {
+        let Some(server) = view.metadata(MetadataKey::Server)? else {
             return Ok(Err("the server ID is missing".into()));
         };
-        let vote: Option<StoredVote> = view.about(About::Vote)?;
+        let vote: Option<StoredVote> = view.metadata(MetadataKey::Vote)?;
         if let (Some(index), None) = (snapshot, vote) {
             return Ok(Err(format!("it is empty, but there is a snapshot of entry {index}")));
         }
@@ -183,8 +183,8 @@ impl Disk {
 
     /// Checks that the log extends to `snapshot`, the index of a snapshot taken locally. A shorter
     /// log has lost entries.
-    pub(crate) fn reaches(&self, snapshot: Option<u64>) -> Result<(), OpenError> {
-        let end = self.end().map_err(|source| refused("read", &self.name, source))?;
+    pub(crate) fn check_covers_snapshot(&self, snapshot: Option<u64>) -> Result<(), OpenError> {
+        let end = self.end().map_err(|source| io_error("read", &self.name, source))?;
         match snapshot {
             Some(index) if end <= index => Err(damaged(
                 &self.name,
@@ -206,20 +206,20 @@ impl Disk {
     /// An `InvalidData` error is not retryable.
     pub(crate) fn reopen(&self, on_disk: u64) -> io::Result<()> {
         let log = self.log()?;
-        log.current.file.distrust_cache();
-        let again = load(&log.folder, &self.name).map_err(|error| match error {
+        log.current.file.drop_page_cache();
+        let reloaded = load(&log.folder, &self.name).map_err(|error| match error {
             OpenError::Io { source, .. } => source,
             error => io::Error::new(io::ErrorKind::InvalidData, error.to_string()),
         })?;
-        let end = again.as_ref().map_or(0, Log::end);
+        let end = reloaded.as_ref().map_or(0, Log::end);
         if end < on_disk {
             let text = format!(
-                "entries up to {on_disk} were acknowledged, and it ends before {end} after an error; {RESTORE}"
+                "entries up to {on_disk} were acknowledged, and it ends before {end} after an error; {RESTORE_HINT}"
             );
             return Err(io::Error::new(io::ErrorKind::InvalidData, text));
         }
-        if let Some(there) = &mut *self.lock() {
-            *there = again.unwrap_or(log);
+        if let Some(slot) = &mut *self.lock() {
+            *slot = reloaded.unwrap_or(log);
         }
         Ok(())
     }
@@ -236,28 +236,28 @@ impl Disk {
     /// committing again.
     pub(super) fn commit(&self, changes: &[Change]) -> io::Result<()> {
         let mut log = self.log()?;
-        let plan = Plan::of(changes, log.end());
-        if log.has_rest {
+        let plan = Plan::new(changes, log.end());
+        if log.has_trailing_bytes {
             // Truncate, or the remains of an old frame could follow a shorter new one.
             log.current.file.set_len(log.current.end)?;
         }
         // Update the metadata before rotating: a segment that starts after purged entries must
         // record the purge.
         log.rows.extend(plan.rows.iter().map(|(row, data)| (*row, (*data).into())));
-        if plan.begins.is_some() || log.current.end >= self.segment_bytes {
-            log.follow(plan.begins)?;
+        if plan.new_segment_at.is_some() || log.current.end >= self.segment_bytes {
+            log.rotate(plan.new_segment_at)?;
         }
         let frame = log.current.frame(plan.items())?;
         fail::fail_point!("raft-before-commit", |_| Err(io::Error::other("failpoint")));
         log.current.write(&frame)?;
         fail::fail_point!("raft-after-commit", |_| Err(io::Error::other("failpoint")));
         let end = log.current.end + frame.len() as u64;
-        log.current.appended(plan.entries.len() as u64, (end, log.current.next_frame + 1));
-        log.has_rest = false;
+        log.current.record_append(plan.entries.len() as u64, (end, log.current.next_frame + 1));
+        log.has_trailing_bytes = false;
         self.watermark.advance(&log);
-        let removed = log.forget();
-        if let Some(there) = &mut *self.lock() {
-            *there = log;
+        let removed = log.remove_purged_segments();
+        if let Some(slot) = &mut *self.lock() {
+            *slot = log;
         }
         removed.into_iter().for_each(|segment| self.reclaimer.free(segment));
         Ok(())
@@ -288,32 +288,32 @@ impl Disk {
 
 impl Log {
     /// Starts a new active segment at index `first`, or at the next index if `None`.
-    fn follow(&mut self, first: Option<u64>) -> io::Result<()> {
+    fn rotate(&mut self, first: Option<u64>) -> io::Result<()> {
         let first = first.unwrap_or_else(|| self.end());
         let (number, next_frame) = (self.current.number, self.current.next_frame);
-        let file = self.folder.create(Name::Unfinished)?;
+        let file = self.folder.create(LogFileName::Temporary)?;
         let next = (number + 1, rt::random());
-        let begun = Segment::begin(file, next, (first, next_frame), &self.rows)?;
-        self.folder.rename(Name::Current, Name::Older(number))?;
-        self.folder.rename(Name::Unfinished, Name::Current)?;
-        self.older.push(Arc::new(std::mem::replace(&mut self.current, begun)));
+        let segment = Segment::begin(file, next, (first, next_frame), &self.rows)?;
+        self.folder.rename(LogFileName::Current, LogFileName::Older(number))?;
+        self.folder.rename(LogFileName::Temporary, LogFileName::Current)?;
+        self.older.push(Arc::new(std::mem::replace(&mut self.current, segment)));
         limit(&mut self.older, first);
-        self.has_rest = false;
+        self.has_trailing_bytes = false;
         Ok(())
     }
 
     /// Unlinks a bounded number of fully purged segments, leaving the rest to later commits.
     /// Returns the removed segments, whose files are still open.
-    fn forget(&mut self) -> Vec<Arc<Segment>> {
+    fn remove_purged_segments(&mut self) -> Vec<Arc<Segment>> {
         let mut removed = Vec::new();
         let Some(purged) = self.purged() else { return removed };
-        for _ in 0..REMOVED_AT_ONCE {
+        for _ in 0..MAX_REMOVALS_PER_COMMIT {
             let Some(oldest) = self.older.first() else { break };
             if !oldest.entries.is_empty() && oldest.entries.end > purged.saturating_add(1) {
                 break;
             }
             // This only wastes disk space; the next commit retries.
-            if let Err(error) = self.folder.remove(Name::Older(oldest.number)) {
+            if let Err(error) = self.folder.remove(LogFileName::Older(oldest.number)) {
                 tracing::debug!(%error, "failed to remove an obsolete raft log segment");
                 break;
             }
@@ -325,7 +325,7 @@ impl Log {
 
 impl Removed for Arc<Segment> {
     /// Frees the segment in one step. It is not truncated, since a [`View`] may still read it.
-    fn free_piece(self) -> Option<Self> {
+    fn free_chunk(self) -> Option<Self> {
         None
     }
 }
@@ -382,9 +382,9 @@ impl View {
     }
 
     /// Reads a metadata record.
-    pub(super) fn about<T: serde::de::DeserializeOwned>(
+    pub(super) fn metadata<T: serde::de::DeserializeOwned>(
         &self,
-        row: About,
+        row: MetadataKey,
     ) -> io::Result<Option<T>> {
         let Some(value) = self.0.rows.get(&row) else { return Ok(None) };
         stored::decode(value).map(Some).map_err(|error| {

@@ -8,7 +8,7 @@ use openraft::EntryPayload;
 use crate::types::{Entry, LogId};
 
 /// Size above which flushed entries are evicted, in bytes.
-const KEPT_BYTES: usize = 1 << 20;
+const MAX_CACHED_BYTES: usize = 1 << 20;
 
 /// A contiguous suffix of the log.
 #[derive(Debug, Default)]
@@ -68,9 +68,9 @@ impl Tail {
     }
 
     /// Marks the entries up to `index` as on disk.
-    pub(super) fn flushed(&mut self, index: u64) {
+    pub(super) fn mark_flushed(&mut self, index: u64) {
         self.unflushed = self.unflushed.max(index + 1);
-        while self.bytes > KEPT_BYTES
+        while self.bytes > MAX_CACHED_BYTES
             && self.first_index().is_some_and(|first| first < self.unflushed)
         {
             self.pop_front();
@@ -144,22 +144,22 @@ mod tests {
 
     #[test]
     fn evicts_only_flushed_entries() {
-        let mut tail = tail((0..8).map(|index| entry(index, KEPT_BYTES / 2)));
+        let mut tail = tail((0..8).map(|index| entry(index, MAX_CACHED_BYTES / 2)));
         assert_eq!(tail.first_index(), Some(0), "nothing is on disk");
-        tail.flushed(3);
+        tail.mark_flushed(3);
         assert_eq!(
             tail.first_index(),
             Some(4),
             "four are on disk, and the rest is above the limit"
         );
-        tail.flushed(7);
+        tail.mark_flushed(7);
         assert_eq!(tail.first_index(), Some(7));
     }
 
     #[test]
     fn truncation_and_purge_keep_the_rest() {
         let mut tail = tail((0..8).map(|index| entry(index, 10)));
-        tail.flushed(7);
+        tail.mark_flushed(7);
         tail.remove_from(6);
         tail.purge(log_id(1, 2));
         assert_eq!(indexes(&tail.entries(0, 9, usize::MAX)), [3, 4, 5]);

@@ -11,7 +11,7 @@ use openraft::{
 };
 use proptest::prelude::*;
 
-use super::{disk::folder::Name, *};
+use super::{disk::folder::LogFileName, *};
 use crate::{
     error::OpenError,
     types::{Write, log_id},
@@ -27,15 +27,15 @@ fn store(disk: Disk) -> LogStore {
     LogStore::start(disk, 0, Failure::default()).unwrap()
 }
 
-fn made(disk: &SimulatedDisk) -> Disk {
-    simulated(disk).unwrap()
+fn open_disk(disk: &SimulatedDisk) -> Disk {
+    try_open_disk(disk).unwrap()
 }
 
-fn simulated(disk: &SimulatedDisk) -> Result<Disk, OpenError> {
-    Disk::over("raft.db".into(), Arc::new(disk.clone()))
+fn try_open_disk(disk: &SimulatedDisk) -> Result<Disk, OpenError> {
+    Disk::open_in("raft.db".into(), Arc::new(disk.clone()))
 }
 
-async fn all(store: &mut LogStore) -> Vec<Entry> {
+async fn all_entries(store: &mut LogStore) -> Vec<Entry> {
     store.get_log_reader().await.try_get_log_entries(..).await.unwrap()
 }
 
@@ -48,8 +48,8 @@ async fn append(
     store: &mut LogStore,
     entries: Vec<Entry>,
 ) -> impl Future<Output = Option<io::Result<()>>> + use<> {
-    let (told, on_disk) = TypeConfig::oneshot();
-    store.append(entries, IOFlushed::signal(told)).await.unwrap();
+    let (sender, on_disk) = TypeConfig::oneshot();
+    store.append(entries, IOFlushed::signal(sender)).await.unwrap();
     async { on_disk.await.ok() }
 }
 
@@ -79,7 +79,10 @@ async fn state_survives_reopen() {
     assert_eq!(log.read_committed().await.unwrap(), Some(log_id(1, 16)));
     let vote = log.get_log_reader().await.read_vote().await.unwrap();
     assert_eq!(vote, Some(Vote::new_committed(7, server)));
-    assert_eq!(all(&mut log).await, (5..=17).map(|index| entry(index, 100)).collect::<Vec<_>>());
+    assert_eq!(
+        all_entries(&mut log).await,
+        (5..=17).map(|index| entry(index, 100)).collect::<Vec<_>>()
+    );
 }
 
 #[tokio::test]
@@ -87,7 +90,7 @@ async fn purged_log_retains_last_log_id() {
     let mut log = store(Disk::in_memory().unwrap());
     log.blocking_append((0..3).map(|index| entry(index, 10))).await.unwrap();
     log.purge(log_id(1, 2)).await.unwrap();
-    assert_eq!(all(&mut log).await, []);
+    assert_eq!(all_entries(&mut log).await, []);
     log.truncate_after(Some(log_id(1, 2))).await.unwrap();
     let state = log.get_log_state().await.unwrap();
     assert_eq!(state.last_log_id, Some(log_id(1, 2)));
@@ -130,14 +133,14 @@ async fn reads_span_disk_and_memory() {
 #[tokio::test]
 async fn appends_queued_during_fsync_share_one_commit() {
     let disk = SimulatedDisk::default();
-    let mut log = store(made(&disk));
+    let mut log = store(open_disk(&disk));
     disk.hold_syncs();
     let mut waiting = vec![append(&mut log, vec![entry(0, 10)]).await];
-    disk.sync_begun();
+    disk.wait_for_sync();
     for index in 1..=100 {
         waiting.push(append(&mut log, vec![entry(index, 10)]).await);
     }
-    assert_eq!(indexes(&all(&mut log).await).len(), 101, "readable before it is on disk");
+    assert_eq!(indexes(&all_entries(&mut log).await).len(), 101, "readable before it is on disk");
     disk.release_syncs();
     for on_disk in waiting {
         on_disk.await.unwrap().unwrap();
@@ -147,68 +150,73 @@ async fn appends_queued_during_fsync_share_one_commit() {
 }
 
 /// Waits until the writer reports a disk failure and returns the reason.
-async fn hindered(log: &LogStore) -> Arc<str> {
-    tokio::time::timeout(Duration::from_secs(60), log.shared.failure.refuses()).await.unwrap()
+async fn wait_for_disk_failure(log: &LogStore) -> Arc<str> {
+    tokio::time::timeout(Duration::from_secs(60), log.shared.failure.wait_for_rejection())
+        .await
+        .unwrap()
 }
 
 /// Builds a log of 40 entries, the older ones only on disk, plus one append blocked by a full disk.
-async fn filled() -> (SimulatedDisk, LogStore, impl Future<Output = Option<io::Result<()>>>) {
+async fn log_on_full_disk()
+-> (SimulatedDisk, LogStore, impl Future<Output = Option<io::Result<()>>>) {
     let disk = SimulatedDisk::default();
-    let mut log = store(made(&disk));
+    let mut log = store(open_disk(&disk));
     for index in 0..40 {
         log.blocking_append([entry(index, 100_000)]).await.unwrap();
     }
     disk.fill();
     let on_disk = append(&mut log, vec![entry(40, 10)]).await;
-    hindered(&log).await;
+    wait_for_disk_failure(&log).await;
     (disk, log, on_disk)
 }
 
 #[tokio::test]
 async fn full_disk_blocks_writes_until_space_is_freed() {
     let disk = SimulatedDisk::default();
-    let mut log = store(made(&disk));
+    let mut log = store(open_disk(&disk));
     log.save_vote(&Vote::new(1, 1)).await.unwrap();
     log.blocking_append((0..10).map(|index| entry(index, 1000))).await.unwrap();
     disk.fill();
     let mut on_disk = Box::pin(append(&mut log, vec![entry(10, 5000)]).await);
-    let reason = hindered(&log).await;
+    let reason = wait_for_disk_failure(&log).await;
     assert!(reason.starts_with("cannot write \"raft.db\": "), "{reason}");
-    assert!(reason.ends_with("; free disk space or fix the disk, and writes will resume automatically"));
+    assert!(
+        reason.ends_with("; free disk space or fix the disk, and writes will resume automatically")
+    );
     log.purge(log_id(1, 3)).await.unwrap();
     let later = append(&mut log, vec![entry(11, 10)]).await;
     assert!(futures_util::poll!(&mut on_disk).is_pending(), "nothing is acknowledged");
-    let there = log.get_log_reader().await.try_get_log_entries(4..12).await.unwrap();
-    assert_eq!(indexes(&there), (4..12).collect::<Vec<_>>(), "reads still work");
+    let actual = log.get_log_reader().await.try_get_log_entries(4..12).await.unwrap();
+    assert_eq!(indexes(&actual), (4..12).collect::<Vec<_>>(), "reads still work");
 
-    disk.make_room();
+    disk.free_space();
     on_disk.await.unwrap().unwrap();
     later.await.unwrap().unwrap();
     log.save_vote(&Vote::new(2, 1)).await.unwrap();
-    assert_eq!(log.shared.failure.refusal(), None);
+    assert_eq!(log.shared.failure.rejection_reason(), None);
     log.close().await;
 
-    let disk = simulated(&disk).unwrap();
+    let disk = try_open_disk(&disk).unwrap();
     disk.recover(Some(3)).unwrap();
     let mut log = store(disk);
     let expected: Vec<Entry> =
         (4..10).map(|i| entry(i, 1000)).chain([entry(10, 5000), entry(11, 10)]).collect();
-    assert_eq!(all(&mut log).await, expected);
+    assert_eq!(all_entries(&mut log).await, expected);
     let vote = log.get_log_reader().await.read_vote().await.unwrap();
     assert_eq!(vote, Some(Vote::new(2, 1)));
 }
 
 #[tokio::test]
 async fn disk_reads_do_not_wait_for_writes() {
-    let (disk, mut log, on_disk) = filled().await;
-    assert_eq!(all(&mut log).await.len(), 41, "while the disk is full");
+    let (disk, mut log, on_disk) = log_on_full_disk().await;
+    assert_eq!(all_entries(&mut log).await.len(), 41, "while the disk is full");
     disk.hold_syncs();
-    disk.make_room();
-    disk.sync_begun();
-    let (tell, told) = std::sync::mpsc::channel();
+    disk.free_space();
+    disk.wait_for_sync();
+    let (sender, channel_end) = std::sync::mpsc::channel();
     let shared = log.shared.clone();
-    std::thread::spawn(move || tell.send(shared.read(0, 41, usize::MAX)));
-    let read = told.recv_timeout(Duration::from_secs(30));
+    std::thread::spawn(move || sender.send(shared.read(0, 41, usize::MAX)));
+    let read = channel_end.recv_timeout(Duration::from_secs(30));
     disk.release_syncs();
     assert_eq!(read.unwrap().unwrap().len(), 41, "while it is synced");
     on_disk.await.unwrap().unwrap();
@@ -216,7 +224,7 @@ async fn disk_reads_do_not_wait_for_writes() {
 
 #[tokio::test]
 async fn read_fails_promptly_after_permanent_failure() {
-    let (_disk, mut log, on_disk) = filled().await;
+    let (_disk, mut log, on_disk) = log_on_full_disk().await;
     let mut reader = log.get_log_reader().await;
     log.stop_retrying();
     on_disk.await.unwrap().unwrap_err();
@@ -228,10 +236,10 @@ async fn read_fails_promptly_after_permanent_failure() {
 #[tokio::test]
 async fn entries_truncated_in_same_batch_are_not_marked_flushed() {
     let disk = SimulatedDisk::default();
-    let mut log = store(made(&disk));
+    let mut log = store(open_disk(&disk));
     disk.hold_syncs();
     let held = append(&mut log, vec![entry(0, 10)]).await;
-    disk.sync_begun();
+    disk.wait_for_sync();
     let appended = append(&mut log, (1..10).map(|index| entry(index, 10)).collect()).await;
     let mut other = log.clone();
     let truncated = tokio::spawn(async move { other.truncate_after(Some(log_id(1, 4))).await });
@@ -259,12 +267,12 @@ async fn repeated_purges_bound_disk_usage() {
     let mut log = store(Disk::open(&path).unwrap());
     log.save_vote(&Vote::new(1, 1)).await.unwrap();
     let length = || size(&directory);
-    let mut largest = 0;
+    let mut peak_size = 0;
     for index in 0..80 {
         log.blocking_append([entry(2 * index, 500_000), entry(2 * index + 1, 300_000)])
             .await
             .unwrap();
-        largest = largest.max(length());
+        peak_size = peak_size.max(length());
         // Simulate a snapshot every 16 MB, purging up to the previous one.
         if index % 20 == 19 && index > 20 {
             log.purge(log_id(1, 2 * (index - 20))).await.unwrap();
@@ -273,42 +281,42 @@ async fn repeated_purges_bound_disk_usage() {
     }
     log.close().await;
     let held = 20 * (500_000 + 300_000);
-    assert!(largest < 5 * held / 2, "{largest}");
+    assert!(peak_size < 5 * held / 2, "{peak_size}");
     assert!(length() < 3 * held / 2 + (8 << 20), "{}", length());
 }
 
 #[tokio::test]
 async fn shutdown_on_full_disk_fails_pending_appends() {
     let disk = SimulatedDisk::default();
-    let mut log = store(made(&disk));
+    let mut log = store(open_disk(&disk));
     log.blocking_append((0..3).map(|index| entry(index, 1000))).await.unwrap();
     disk.fill();
     let on_disk = append(&mut log, vec![entry(3, 10)]).await;
-    hindered(&log).await;
+    wait_for_disk_failure(&log).await;
     let later = append(&mut log, vec![entry(4, 10)]).await;
     log.stop_retrying();
     let error = on_disk.await.unwrap().unwrap_err();
     assert_eq!(error.kind(), io::ErrorKind::StorageFull);
     // The disk has space again, but the preceding entry is missing.
-    disk.make_room();
+    disk.free_space();
     assert!(later.await.unwrap().is_err());
     log.close().await;
-    let mut log = store(simulated(&disk).unwrap());
-    assert_eq!(indexes(&all(&mut log).await), [0, 1, 2]);
+    let mut log = store(try_open_disk(&disk).unwrap());
+    assert_eq!(indexes(&all_entries(&mut log).await), [0, 1, 2]);
 }
 
 #[tokio::test]
 async fn losing_acknowledged_entries_is_fatal() {
     let disk = SimulatedDisk::default();
-    let mut log = store(made(&disk));
+    let mut log = store(open_disk(&disk));
     log.blocking_append([entry(0, 10)]).await.unwrap();
     let earlier = disk.image();
     log.blocking_append([entry(1, 10)]).await.unwrap();
     disk.fail_syncs();
     let on_disk = append(&mut log, vec![entry(2, 10)]).await;
-    hindered(&log).await;
+    wait_for_disk_failure(&log).await;
     disk.replace(earlier);
-    disk.mend_syncs();
+    disk.restore_syncs();
     let error = on_disk.await.unwrap().unwrap_err();
     assert_eq!(error.kind(), io::ErrorKind::InvalidData);
     assert_eq!(log.shared.failure.get().as_deref(), Some(&*error.to_string()));
@@ -317,10 +325,10 @@ async fn losing_acknowledged_entries_is_fatal() {
 #[tokio::test]
 async fn a_transaction_is_bounded_in_bytes() {
     let disk = SimulatedDisk::default();
-    let mut log = store(made(&disk));
+    let mut log = store(open_disk(&disk));
     disk.hold_syncs();
     let mut waiting = vec![append(&mut log, vec![entry(0, 10)]).await];
-    disk.sync_begun();
+    disk.wait_for_sync();
     for index in 1..=40 {
         waiting.push(append(&mut log, vec![entry(index, 500_000)]).await);
     }
@@ -342,9 +350,9 @@ async fn acknowledged_entries_survive_any_crash() {
     for seed in 0..4 {
         let acknowledged = Arc::new(AtomicU64::new(0));
         let disk = SimulatedDisk::default();
-        let mut log = store(made(&disk));
+        let mut log = store(open_disk(&disk));
         log.save_vote(&Vote::new(0, 1)).await.unwrap();
-        disk.crash(seed, acknowledged.clone());
+        disk.record_crashes(seed, acknowledged.clone());
         let mut next = 0;
         for step in 0..60_u64 {
             let mut waiting = Vec::new();
@@ -371,7 +379,7 @@ async fn acknowledged_entries_survive_any_crash() {
         let crashes = disk.crashes();
         assert!(crashes.len() > 50, "{}", crashes.len());
         for Crash { image, acknowledged } in crashes {
-            let disk = simulated(&SimulatedDisk::with(image)).unwrap();
+            let disk = try_open_disk(&SimulatedDisk::from_image(image)).unwrap();
             disk.recover(Some(disk.end().unwrap()))
                 .map(|_| ())
                 .or_else(|error| {
@@ -380,16 +388,19 @@ async fn acknowledged_entries_survive_any_crash() {
                 })
                 .unwrap();
             let mut log = store(disk);
-            let there = all(&mut log).await;
+            let actual = all_entries(&mut log).await;
             let state = log.get_log_state().await.unwrap();
             let end = state.last_log_id.map_or(0, |last| last.index + 1);
-            assert!(end >= acknowledged, "{acknowledged} entries were acknowledged, but only {end} exist");
-            for read in &there {
+            assert!(
+                end >= acknowledged,
+                "{acknowledged} entries were acknowledged, but only {end} exist"
+            );
+            for read in &actual {
                 let index = read.log_id.index;
                 assert_eq!(*read, entry(index, 20 + (index as usize * 97) % 3000));
             }
             let purged = state.last_purged_log_id.map_or(0, |purged| purged.index + 1);
-            assert_eq!(indexes(&there), (purged..end).collect::<Vec<_>>());
+            assert_eq!(indexes(&actual), (purged..end).collect::<Vec<_>>());
         }
     }
 }
@@ -408,7 +419,7 @@ async fn purge_frees_disk_space() {
     log.close().await;
     let mut log = store(Disk::open(&path).unwrap());
     assert_eq!(
-        all(&mut log).await,
+        all_entries(&mut log).await,
         (36..40).map(|index| entry(index, 500_000)).collect::<Vec<_>>()
     );
     log.close().await;
@@ -507,7 +518,7 @@ async fn rejects_log_inconsistent_with_snapshot() {
 /// Returns the disk image of a cleanly closed log.
 async fn image() -> Image {
     let disk = SimulatedDisk::default();
-    let mut log = store(made(&disk));
+    let mut log = store(open_disk(&disk));
     log.save_vote(&Vote::new(1, 1)).await.unwrap();
     log.blocking_append((0..50).map(|index| entry(index, 300))).await.unwrap();
     log.close().await;
@@ -521,7 +532,7 @@ fn corruption_is_rejected_or_harmless_and_never_panics() {
     let damage = (any::<prop::sample::Index>(), 1..=255_u8, 1..64_usize, any::<bool>());
     proptest!(ProptestConfig::with_cases(300), |((at, bits, length, cut) in damage)| {
         let mut image = image.clone();
-        let file = image.get_mut(&Name::Current).unwrap();
+        let file = image.get_mut(&LogFileName::Current).unwrap();
         let at = at.index(file.len());
         if cut {
             file.truncate(at);
@@ -529,14 +540,14 @@ fn corruption_is_rejected_or_harmless_and_never_panics() {
             let end = file.len().min(at + length);
             file[at..end].iter_mut().for_each(|byte| *byte ^= bits);
         }
-        let opened = simulated(&SimulatedDisk::with(image)).and_then(|disk| {
+        let opened = try_open_disk(&SimulatedDisk::from_image(image)).and_then(|disk| {
             disk.recover(None)?;
             Ok(disk)
         });
         if let Ok(disk) = opened {
             let mut log = store(disk);
-            let there = runtime.block_on(async { log.get_log_reader().await.try_get_log_entries(..).await });
-            for read in there.unwrap_or_default() {
+            let actual = runtime.block_on(async { log.get_log_reader().await.try_get_log_entries(..).await });
+            for read in actual.unwrap_or_default() {
                 prop_assert_eq!(&read, &entry(read.log_id.index, 300));
             }
         }
@@ -548,7 +559,7 @@ async fn growth_is_counted_in_bytes() {
     let mut log = store(Disk::in_memory().unwrap());
     let waiting = tokio::spawn({
         let log = log.clone();
-        async move { log.grown_by(10_000).await }
+        async move { log.wait_for_growth(10_000).await }
     });
     for index in 0..9 {
         log.blocking_append([entry(index, 1000)]).await.unwrap();

@@ -11,7 +11,7 @@ use openraft::storage::IOFlushed;
 
 use super::{
     Shared,
-    disk::{About, Change},
+    disk::{Change, MetadataKey},
 };
 use crate::{
     rt::{self, channel::oneshot},
@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// Initial and maximum backoff between retries of a failed commit.
-const RETRY_AFTER: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
+const RETRY_BACKOFF: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
 
 /// Batch size that triggers a commit, in bytes.
 const COMMIT_BYTES: usize = 4 << 20;
@@ -29,7 +29,7 @@ const COMMIT_BYTES: usize = 4 << 20;
 pub(super) enum Job {
     Append {
         entries: Vec<Entry>,
-        flushed: Flushed,
+        flushed: FlushCallback,
     },
     SaveVote {
         vote: Vote,
@@ -46,24 +46,24 @@ pub(super) enum Job {
 }
 
 /// Callback that reports an append's result to Raft; reports an error if dropped.
-pub(super) struct Flushed(Option<IOFlushed<TypeConfig>>);
+pub(super) struct FlushCallback(Option<IOFlushed<TypeConfig>>);
 
 /// Completion channel of a job.
 pub(super) type Done = oneshot::Sender<io::Result<()>>;
 
-impl Flushed {
+impl FlushCallback {
     pub(super) const fn new(callback: IOFlushed<TypeConfig>) -> Self {
         Self(Some(callback))
     }
 
-    fn tell(mut self, result: io::Result<()>) {
+    fn complete(mut self, result: io::Result<()>) {
         if let Some(callback) = self.0.take() {
             callback.io_completed(result);
         }
     }
 }
 
-impl Drop for Flushed {
+impl Drop for FlushCallback {
     fn drop(&mut self) {
         if let Some(callback) = self.0.take() {
             callback.io_completed(Err(io::Error::other("the raft log's writer has stopped")));
@@ -78,8 +78,8 @@ pub(super) struct Writer {
     committed: Option<Option<LogId>>,
 }
 
-enum Waiting {
-    Raft(Flushed),
+enum Waiter {
+    Raft(FlushCallback),
     Caller(Done),
 }
 
@@ -107,20 +107,20 @@ impl Writer {
 
     fn finish(&mut self, batch: Batch) {
         let Batch { changes, waiting, last_appended, .. } = batch;
-        let began = rt::now();
+        let started_at = rt::now();
         let result = self.commit(changes);
         if let (Ok(()), Some(index)) = (&result, last_appended) {
             if let Some(metrics) = self.shared.metrics.get() {
-                metrics.measure_since("raft.leader.dispatchLog", began);
+                metrics.measure_since("raft.leader.dispatchLog", started_at);
             }
-            self.shared.tail().flushed(index);
+            self.shared.tail().mark_flushed(index);
         }
         for waiting in waiting {
-            let result = result.as_ref().copied().map_err(copy);
+            let result = result.as_ref().copied().map_err(clone_error);
             match waiting {
-                Waiting::Raft(flushed) => flushed.tell(result),
+                Waiter::Raft(flushed) => flushed.complete(result),
                 // The caller may have been cancelled.
-                Waiting::Caller(done) => drop(done.send(result)),
+                Waiter::Caller(done) => drop(done.send(result)),
             }
         }
     }
@@ -128,40 +128,40 @@ impl Writer {
     /// Commits, retrying until the disk accepts the write. An error is permanent: the file is
     /// corrupt or the server is shutting down.
     fn commit(&mut self, changes: Vec<Change>) -> io::Result<()> {
-        let changes = self.with_mark(changes);
+        let changes = self.with_committed_hint(changes);
         let shared = &self.shared;
         if let Some(reason) = shared.failure.get() {
             return Err(io::Error::other(&*reason));
         }
         let on_disk = shared.tail().on_disk();
-        let mut pause = RETRY_AFTER.0;
+        let mut pause = RETRY_BACKOFF.0;
         let mut result = shared.disk.commit(&changes);
         while let Err(error) = result {
             let name = shared.disk.name().display();
             if error.kind() == io::ErrorKind::InvalidData {
                 let text = format!("cannot write \"{name}\": {error}");
-                return Err(shared.failure.keep(io::Error::new(error.kind(), text)));
+                return Err(shared.failure.record_fatal(io::Error::new(error.kind(), text)));
             }
             let text = format!(
                 "cannot write \"{name}\": {error}; free disk space or fix the disk, and writes will resume automatically"
             );
-            shared.failure.hinder(&text);
+            shared.failure.set_degraded(&text);
             if shared.retries.wait(pause) {
-                return Err(shared.failure.keep(io::Error::new(error.kind(), text)));
+                return Err(shared.failure.record_fatal(io::Error::new(error.kind(), text)));
             }
-            pause = RETRY_AFTER.1.min(pause * 2);
+            pause = RETRY_BACKOFF.1.min(pause * 2);
             result = shared.disk.reopen(on_disk).and_then(|()| shared.disk.commit(&changes));
         }
-        shared.failure.mend();
+        shared.failure.clear_degraded();
         shared.count(&changes);
         Ok(())
     }
 
     /// Adds the committed log ID to `changes` if it has changed.
-    fn with_mark(&mut self, mut changes: Vec<Change>) -> Vec<Change> {
+    fn with_committed_hint(&mut self, mut changes: Vec<Change>) -> Vec<Change> {
         if let Some(committed) = self.committed.take() {
             let row = committed.as_ref().map(StoredLogId::from);
-            changes.push(Change::Set(About::Committed, stored::encode(&row)));
+            changes.push(Change::Set(MetadataKey::Committed, stored::encode(&row)));
         }
         changes
     }
@@ -171,7 +171,7 @@ impl Writer {
 #[derive(Default)]
 struct Batch {
     changes: Vec<Change>,
-    waiting: Vec<Waiting>,
+    waiting: Vec<Waiter>,
     last_appended: Option<u64>,
     /// Total size of the appended entries, in bytes.
     bytes: usize,
@@ -187,12 +187,12 @@ impl Batch {
                     self.bytes += bytes.len();
                     self.changes.push(Change::Append(entry.log_id.index, bytes));
                 }
-                self.waiting.push(Waiting::Raft(flushed));
+                self.waiting.push(Waiter::Raft(flushed));
             }
             Job::SaveVote { vote, done } => {
                 let vote = StoredVote::from(&vote);
-                self.changes.push(Change::Set(About::Vote, stored::encode(&vote)));
-                self.waiting.push(Waiting::Caller(done));
+                self.changes.push(Change::Set(MetadataKey::Vote, stored::encode(&vote)));
+                self.waiting.push(Waiter::Caller(done));
             }
             Job::Truncate { from, done } => {
                 self.changes.push(Change::RemoveFrom(from));
@@ -201,11 +201,11 @@ impl Batch {
                     (Some(appended), Some(last)) => Some(appended.min(last)),
                     _ => None,
                 };
-                self.waiting.push(Waiting::Caller(done));
+                self.waiting.push(Waiter::Caller(done));
             }
             Job::Purge(id) => {
                 let upto = StoredLogId::from(&id);
-                self.changes.push(Change::Set(About::Purged, stored::encode(&upto)));
+                self.changes.push(Change::Set(MetadataKey::Purged, stored::encode(&upto)));
                 self.changes.push(Change::RemoveTo(id.index));
             }
             // Held in [`Writer::committed`] until the next commit.
@@ -216,16 +216,16 @@ impl Batch {
 
 impl Drop for Writer {
     fn drop(&mut self) {
-        if self.committed.is_some() && self.shared.failure.refusal().is_none() {
+        if self.committed.is_some() && self.shared.failure.rejection_reason().is_none() {
             // Best effort: without this hint, the next startup applies these entries slightly
             // later.
-            let changes = self.with_mark(Vec::new());
+            let changes = self.with_committed_hint(Vec::new());
             let _ = self.shared.disk.commit(&changes);
         }
     }
 }
 
 /// Copies an error, because several callers may wait for one commit.
-fn copy(error: &io::Error) -> io::Error {
+fn clone_error(error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), error.to_string())
 }

@@ -8,7 +8,7 @@ use state::{Envelope, Store, StoredBytesError, Touched};
 
 use crate::{
     failure::Failure,
-    fsm_metrics::fsm_series_of,
+    fsm_metrics::fsm_series,
     published::Publisher,
     rt::{self, channel::oneshot},
     types::{Entry, LogId, Outcome, StoredMembership, TypeConfig, Write},
@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// Maximum size of a command that is applied inline, in bytes.
-const BRIEF_BYTES: usize = 4096;
+const MAX_INLINE_BYTES: usize = 4096;
 
 pub(super) type Responder = Option<ApplyResponder<TypeConfig>>;
 pub(super) type Done = oneshot::Sender<io::Result<()>>;
@@ -40,11 +40,11 @@ pub(super) struct Applier {
 }
 
 /// Rejects a store whose apply version is newer than this release supports.
-pub(crate) fn check_agreed(store: &Store, known: u32) -> Result<(), String> {
+pub(crate) fn check_apply_version(store: &Store, supported: u32) -> Result<(), String> {
     let agreed = store.apply_version();
-    if agreed > known {
+    if agreed > supported {
         return Err(format!(
-            "the cluster agreed on commands of version {agreed}, this release knows up to {known}; start the newer release again"
+            "the cluster agreed on commands of version {agreed}, this release knows up to {supported}; start the newer release again"
         ));
     }
     Ok(())
@@ -62,11 +62,11 @@ impl Applier {
         Self { store, newest, publisher, failure, apply_version, metrics }
     }
 
-    pub(super) fn report_to(&mut self, metrics: Arc<Metrics>) {
+    pub(super) fn set_metrics(&mut self, metrics: Arc<Metrics>) {
         self.metrics = metrics;
     }
 
-    pub(super) fn work(&mut self, jobs: Vec<Job>) {
+    pub(super) fn run_jobs(&mut self, jobs: Vec<Job>) {
         for job in jobs {
             match job {
                 // The caller may have been cancelled.
@@ -77,10 +77,10 @@ impl Applier {
     }
 
     /// Returns `true` if the entry is cheap enough to apply inline.
-    pub(super) fn is_brief(entry: &Entry) -> bool {
+    pub(super) fn can_apply_inline(entry: &Entry) -> bool {
         match &entry.payload {
-            EntryPayload::Normal(write) if write.0.len() <= BRIEF_BYTES => {
-                Envelope::decode(&write.0).is_ok_and(|envelope| envelope.command.is_brief())
+            EntryPayload::Normal(write) if write.0.len() <= MAX_INLINE_BYTES => {
+                Envelope::decode(&write.0).is_ok_and(|envelope| envelope.command.is_cheap())
             }
             _ => false,
         }
@@ -90,11 +90,11 @@ impl Applier {
     pub(super) fn apply(&mut self, entries: Vec<(Entry, Responder)>) -> io::Result<()> {
         let restored_at = self.store.restored_at();
         let mut touched = Vec::new();
-        let mut answers = Vec::with_capacity(entries.len());
+        let mut replies = Vec::with_capacity(entries.len());
         let mut has_commands = false;
         let mut result = Ok(());
         for (Entry { log_id, payload }, responder) in entries {
-            if let Err(error) = self.follows(log_id) {
+            if let Err(error) = self.check_contiguous(log_id) {
                 result = Err(error);
                 break;
             }
@@ -104,19 +104,21 @@ impl Applier {
                     self.newest.servers = StoredMembership::new(Some(log_id), servers);
                     Outcome::Nothing
                 }
-                EntryPayload::Normal(write) => match self.command(log_id, &write, &mut touched) {
-                    Ok(outcome) => {
-                        has_commands = true;
-                        outcome
+                EntryPayload::Normal(write) => {
+                    match self.apply_command(log_id, &write, &mut touched) {
+                        Ok(outcome) => {
+                            has_commands = true;
+                            outcome
+                        }
+                        Err(error) => {
+                            result = Err(error);
+                            break;
+                        }
                     }
-                    Err(error) => {
-                        result = Err(error);
-                        break;
-                    }
-                },
+                }
             };
             self.newest.applied = Some(log_id);
-            answers.extend(responder.map(|responder| (responder, outcome)));
+            replies.extend(responder.map(|responder| (responder, outcome)));
         }
         if has_commands {
             self.newest.store = Arc::new(self.store.clone());
@@ -126,51 +128,53 @@ impl Applier {
         } else {
             self.publisher.replace(self.newest.clone());
         }
-        for (responder, outcome) in answers {
+        for (responder, outcome) in replies {
             responder.send(outcome);
         }
         result
     }
 
     /// Checks that `id` directly follows the last applied entry.
-    fn follows(&self, id: LogId) -> io::Result<()> {
+    fn check_contiguous(&self, id: LogId) -> io::Result<()> {
         match self.newest.applied {
             Some(last) if id.index != last.index + 1 => {
-                let (missing, came) = (last.index + 1, id.index);
-                let text = format!("committed log entry {missing} is missing: found {came} instead");
-                Err(self.failure.keep(io::Error::new(io::ErrorKind::NotFound, text)))
+                let (missing, found) = (last.index + 1, id.index);
+                let text =
+                    format!("committed log entry {missing} is missing: found {found} instead");
+                Err(self.failure.record_fatal(io::Error::new(io::ErrorKind::NotFound, text)))
             }
             _ => Ok(()),
         }
     }
 
-    fn command(
+    fn apply_command(
         &mut self,
         id: LogId,
         write: &Write,
         touched: &mut Vec<Touched>,
     ) -> io::Result<Outcome> {
-        let began = rt::now();
+        let started_at = rt::now();
         let (envelope, wall_clock) = Envelope::decode_with_wall_clock(&write.0).map_err(|error| {
             // Omit the decoder's message, which may quote a secret.
-            let what = match error {
+            let cause = match error {
                 StoredBytesError::Damaged(_) => "it is damaged".to_owned(),
                 newer @ (StoredBytesError::Newer { .. } | StoredBytesError::UnknownCommand { .. }) => {
                     newer.to_string()
                 }
             };
             let index = id.index;
-            let text = format!("committed log entry {index} cannot be applied: {what}; no entry is ever skipped, so this server stops here");
-            self.failure.keep(io::Error::new(io::ErrorKind::InvalidData, text))
+            let text = format!("committed log entry {index} cannot be applied: {cause}; no entry is ever skipped, so this server stops here");
+            self.failure.record_fatal(io::Error::new(io::ErrorKind::InvalidData, text))
         })?;
         let applied = self.store.apply_with_wall_clock(id.index, &envelope, wall_clock);
-        let took = rt::now().saturating_duration_since(began);
+        let took = rt::now().saturating_duration_since(started_at);
         self.metrics.measure("raft.fsm.apply", took);
-        if let Some(series) = fsm_series_of(&envelope.command) {
+        if let Some(series) = fsm_series(&envelope.command) {
             self.metrics.measure(series, took);
         }
-        check_agreed(&self.store, self.apply_version)
-            .map_err(|text| self.failure.keep(io::Error::new(io::ErrorKind::InvalidData, text)))?;
+        check_apply_version(&self.store, self.apply_version).map_err(|text| {
+            self.failure.record_fatal(io::Error::new(io::ErrorKind::InvalidData, text))
+        })?;
         touched.extend(applied.touched);
         Ok(Outcome::Reply(applied.reply))
     }

@@ -38,7 +38,7 @@ impl Builder {
     }
 
     /// Returns a builder that snapshots `version`.
-    pub(super) fn of(&self, version: Arc<Version>) -> Self {
+    pub(super) fn for_version(&self, version: Arc<Version>) -> Self {
         Self { version: Some(version), ..self.clone() }
     }
 
@@ -72,9 +72,9 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
         let (version, snapshots) =
             (self.version.take().unwrap_or_default(), self.snapshots.clone());
         let written = rt::blocking(move || {
-            let kept = snapshots.keep(&version);
+            let result = snapshots.save(&version);
             drop(running);
-            kept
+            result
         });
         match written.await {
             Ok(Ok(())) => {
@@ -86,8 +86,8 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
             Err(closed) => tracing::error!(%closed, "failed to write a snapshot"),
         }
         let (meta, snapshot) = self.snapshots.newest().unwrap_or_else(|| {
-            let nothing = Version::default();
-            (nothing.meta(), SnapshotData::Memory(nothing.store))
+            let empty = Version::default();
+            (empty.meta(), SnapshotData::Memory(empty.store))
         });
         self.finished.send_modify(|count| *count += 1);
         Ok(SnapshotOf::<TypeConfig, _> { meta, snapshot })

@@ -62,7 +62,7 @@ fn on_disk(directory: &Path) -> Machine {
 
 #[tokio::test]
 async fn undecodable_entry_halts_apply() {
-    for (bytes, says) in [
+    for (bytes, expected) in [
         (b"nonsense".to_vec(), "it is damaged"),
         (
             Envelope { format: FORMAT + 1, ..newer() }.encode().unwrap(),
@@ -74,7 +74,8 @@ async fn undecodable_entry_halts_apply() {
             apply(&mut machine, [put(1, "a"), put(2, "b"), write(3, bytes), put(4, "d")]).await;
         let error = error.unwrap_err().to_string();
         assert!(
-            error.starts_with("committed log entry 3 cannot be applied: ") && error.contains(says),
+            error.starts_with("committed log entry 3 cannot be applied: ")
+                && error.contains(expected),
             "{error}"
         );
         assert_eq!(machine.failure.get().as_deref(), Some(&*error));

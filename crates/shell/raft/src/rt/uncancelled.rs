@@ -66,10 +66,10 @@ mod tests {
 
     #[tokio::test]
     async fn dropped_work_runs_to_completion() {
-        let ((give, given), (finish, finished)) = (oneshot::channel(), oneshot::channel());
-        let work = Uncancelled::new(async move { finish.send(given.await.unwrap()) });
+        let ((input_tx, input_rx), (finish, finished)) = (oneshot::channel(), oneshot::channel());
+        let work = Uncancelled::new(async move { finish.send(input_rx.await.unwrap()) });
         assert_eq!(work.now_or_never(), None);
-        give.send(7).unwrap();
+        input_tx.send(7).unwrap();
         assert_eq!(finished.await, Ok(7));
     }
 }

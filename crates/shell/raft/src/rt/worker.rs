@@ -46,7 +46,7 @@ impl<M: Send + 'static> Worker<M> {
             filled: Condvar::new(),
         });
         let (end, ended) = watch::channel(());
-        let closing = CloseAtEnd { queue: queue.clone(), _end: end };
+        let closing = CloseGuard { queue: queue.clone(), _end: end };
         thread::Builder::new().name(name.to_owned()).spawn(move || {
             // Declared in this order so that the handler is dropped before completion is signalled,
             // even on panic.
@@ -69,7 +69,7 @@ impl<M: Send + 'static> Worker<M> {
 
     /// Enqueues a message without waking the thread. It is handled with the next batch or on close.
     /// Fails like [`Self::send`].
-    pub fn leave(&self, message: M) -> Result<(), Closed> {
+    pub fn send_deferred(&self, message: M) -> Result<(), Closed> {
         self.queue.push(message, false)
     }
 
@@ -120,12 +120,12 @@ impl<M> Queue<M> {
     }
 }
 
-struct CloseAtEnd<M> {
+struct CloseGuard<M> {
     queue: Arc<Queue<M>>,
     _end: watch::Sender<()>,
 }
 
-impl<M> Drop for CloseAtEnd<M> {
+impl<M> Drop for CloseGuard<M> {
     fn drop(&mut self) {
         self.queue.close();
         // Drop messages left after a panic, which closes their reply channels.
@@ -178,10 +178,10 @@ mod tests {
         let (report, batches) = mpsc::channel();
         let worker =
             Worker::start("leaves", move |batch: Vec<u32>| report.send(batch).unwrap()).unwrap();
-        worker.leave(1).unwrap();
+        worker.send_deferred(1).unwrap();
         worker.send(2).unwrap();
         assert_eq!(batches.recv().unwrap(), [1, 2]);
-        worker.leave(3).unwrap();
+        worker.send_deferred(3).unwrap();
         worker.close().await;
         assert_eq!(batches.recv().unwrap(), [3]);
     }
@@ -206,10 +206,10 @@ mod tests {
     async fn a_panic_closes_the_worker() {
         let worker =
             Worker::start("panics", |_: Vec<mpsc::Sender<()>>| panic!("on purpose")).unwrap();
-        let (answer, answered) = mpsc::channel();
-        worker.send(answer).unwrap();
+        let (reply_tx, reply_rx) = mpsc::channel();
+        worker.send(reply_tx).unwrap();
         worker.close().await;
-        assert!(answered.recv().is_err());
+        assert!(reply_rx.recv().is_err());
         assert_eq!(worker.send(mpsc::channel().0), Err(Closed));
     }
 }

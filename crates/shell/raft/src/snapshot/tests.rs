@@ -38,10 +38,10 @@ fn entry(index: u64) -> KvEntry {
     }
 }
 
-fn answer(store: &Store) -> (Vec<Arc<KvEntry>>, u64) {
+fn kv_listing(store: &Store) -> (Vec<Arc<KvEntry>>, u64) {
     let query = query::KvList { tenancy: Tenancy::default(), prefix: "".into() };
-    let (answer, index, _) = store.query_tracked(&query);
-    (answer, index)
+    let (kv_listing, index, _) = store.query_tracked(&query);
+    (kv_listing, index)
 }
 
 fn names(directory: &Path) -> Vec<String> {
@@ -60,9 +60,9 @@ fn retains_latest_two_and_restores_latest() {
     let (snapshots, empty) = Snapshots::open(path).unwrap();
     assert_eq!(empty.applied, None);
     for (index, purgeable) in [(8, None), (9, Some(8)), (10, Some(9)), (110, Some(10))] {
-        snapshots.keep(&version(index)).unwrap();
+        snapshots.save(&version(index)).unwrap();
         assert_eq!(snapshots.purgeable(), purgeable);
-        assert_eq!(snapshots.reclaimer.has_begun(), index >= 10);
+        assert_eq!(snapshots.reclaimer.has_started(), index >= 10);
     }
     fs::write(path.join("snapshot-111.tmp"), "half").unwrap();
     fs::write(path.join("raft.db"), "").unwrap();
@@ -71,20 +71,20 @@ fn retains_latest_two_and_restores_latest() {
     let (snapshots, restored) = Snapshots::open(path).unwrap();
     assert_eq!(names(path), ["raft.db", "snapshot-10", "snapshot-110"]);
     let expected = version(110);
-    assert_eq!(answer(&restored.store), answer(&expected.store));
+    assert_eq!(kv_listing(&restored.store), kv_listing(&expected.store));
     assert_eq!(restored.store.index(), 110);
     assert_eq!(restored.meta(), expected.meta());
     assert_eq!(snapshots.purgeable(), Some(10));
     let (meta, data) = snapshots.newest().unwrap();
-    assert_eq!(answer(&load(&meta, data).unwrap().store), answer(&expected.store));
+    assert_eq!(kv_listing(&load(&meta, data).unwrap().store), kv_listing(&expected.store));
 }
 
 #[test]
 fn saving_same_index_twice_keeps_one_snapshot() {
     let directory = tempfile::tempdir().unwrap();
     let (snapshots, _) = Snapshots::open(directory.path()).unwrap();
-    snapshots.keep(&version(8)).unwrap();
-    snapshots.keep(&version(8)).unwrap();
+    snapshots.save(&version(8)).unwrap();
+    snapshots.save(&version(8)).unwrap();
     assert_eq!(snapshots.purgeable(), None);
     assert_eq!(names(directory.path()), ["snapshot-8"]);
 }
@@ -94,27 +94,27 @@ fn corrupt_snapshot_is_named_and_previous_is_usable() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path();
     let (snapshots, _) = Snapshots::open(path).unwrap();
-    snapshots.keep(&version(8)).unwrap();
-    snapshots.keep(&version(9)).unwrap();
+    snapshots.save(&version(8)).unwrap();
+    snapshots.save(&version(9)).unwrap();
     let newest = path.join("snapshot-9");
-    let whole = fs::read(&newest).unwrap();
-    let refusal = |bytes: &[u8]| {
+    let intact = fs::read(&newest).unwrap();
+    let open_error = |bytes: &[u8]| {
         fs::write(&newest, bytes).unwrap();
         Snapshots::open(path).unwrap_err().to_string()
     };
-    for at in 0..whole.len() {
-        let mut damaged = whole.clone();
+    for at in 0..intact.len() {
+        let mut damaged = intact.clone();
         damaged[at] ^= 0x10;
-        let error = refusal(&damaged);
+        let error = open_error(&damaged);
         assert!(error.contains("snapshot-9\" cannot be used: "), "{error}");
     }
-    for length in 0..whole.len() {
-        refusal(&whole[..length]);
+    for length in 0..intact.len() {
+        open_error(&intact[..length]);
     }
-    assert!(refusal(&[&whole[..], b"more"].concat()).contains("bytes and has"));
-    let mut newer = whole.clone();
+    assert!(open_error(&[&intact[..], b"more"].concat()).contains("bytes and has"));
+    let mut newer = intact.clone();
     newer[11] += 1;
-    let error = refusal(&newer);
+    let error = open_error(&newer);
     assert!(error.contains("it has snapshot format 2, this release reads up to 1"), "{error}");
     assert!(
         error.contains("move it away to start from the snapshot before it and the log"),
@@ -122,7 +122,7 @@ fn corrupt_snapshot_is_named_and_previous_is_usable() {
     );
 
     fs::rename(&newest, path.join("snapshot-10")).unwrap();
-    fs::write(path.join("snapshot-10"), &whole).unwrap();
+    fs::write(path.join("snapshot-10"), &intact).unwrap();
     let error = Snapshots::open(path).unwrap_err().to_string();
     assert!(
         error.contains("snapshot-10\" cannot be used: its name does not fit its content"),
@@ -137,11 +137,11 @@ fn corrupt_snapshot_is_named_and_previous_is_usable() {
 #[test]
 fn in_memory_snapshot_allows_full_purge() {
     let snapshots = Snapshots::in_memory();
-    let kept = version(8);
-    snapshots.keep(&kept).unwrap();
+    let saved = version(8);
+    snapshots.save(&saved).unwrap();
     assert_eq!(snapshots.purgeable(), Some(8));
     let (_, data) = snapshots.newest().unwrap();
-    assert!(matches!(data, SnapshotData::Memory(store) if Arc::ptr_eq(&store, &kept.store)));
+    assert!(matches!(data, SnapshotData::Memory(store) if Arc::ptr_eq(&store, &saved.store)));
 }
 
 #[test]
@@ -150,10 +150,10 @@ fn failed_write_preserves_earlier_snapshots() {
     let path = directory.path().join("raft");
     fs::create_dir(&path).unwrap();
     let (snapshots, _) = Snapshots::open(&path).unwrap();
-    snapshots.keep(&version(8)).unwrap();
+    snapshots.save(&version(8)).unwrap();
     // A directory at the file's path makes the write fail, even for root.
     fs::create_dir(path.join("snapshot-9")).unwrap();
-    let error = snapshots.keep(&version(9)).unwrap_err().to_string();
+    let error = snapshots.save(&version(9)).unwrap_err().to_string();
     assert!(error.starts_with("cannot write \"") && error.contains("snapshot-9\": "), "{error}");
     assert_eq!(snapshots.newest().unwrap().0.last_log_id, Some(log_id(3, 8)));
     assert_eq!(names(&path), ["snapshot-8", "snapshot-9"]);
@@ -166,7 +166,7 @@ fn failed_cleanup_does_not_fail_new_snapshot() {
     // A directory of this name cannot be removed as a file.
     fs::create_dir(directory.path().join("snapshot-3")).unwrap();
     for (index, purgeable) in [(8, None), (9, Some(8)), (10, Some(9))] {
-        snapshots.keep(&version(index)).unwrap();
+        snapshots.save(&version(index)).unwrap();
         assert_eq!(snapshots.purgeable(), purgeable);
     }
     assert_eq!(names(directory.path()), ["snapshot-10", "snapshot-3", "snapshot-9"]);

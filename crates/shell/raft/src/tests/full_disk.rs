@@ -15,22 +15,22 @@ use crate::{
     log::{Disk, tests::simulated_disk::SimulatedDisk},
     rt,
     snapshot::Snapshots,
-    start::{self, Opened},
+    start::{self, OpenedStorage},
     version::Version,
 };
 
 /// Timeout for every wait in these tests.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
-async fn over(disk: Disk, snapshots: Snapshots, options: Options) -> Consensus {
-    after(disk, (snapshots, Version::default()), options).await
+async fn start_empty(disk: Disk, snapshots: Snapshots, options: Options) -> Consensus {
+    start_from(disk, (snapshots, Version::default()), options).await
 }
 
-async fn after(disk: Disk, snapshots: (Snapshots, Version), options: Options) -> Consensus {
-    let opened = Opened::new(disk, snapshots.0, snapshots.1).unwrap();
+async fn start_from(disk: Disk, snapshots: (Snapshots, Version), options: Options) -> Consensus {
+    let opened = OpenedStorage::new(disk, snapshots.0, snapshots.1).unwrap();
     let inner = Arc::new(start::run(opened, options).await.unwrap());
     let consensus = Consensus { inner };
-    consensus.ready(rt::now() + PATIENCE).await.unwrap();
+    consensus.ready(rt::now() + TEST_TIMEOUT).await.unwrap();
     consensus
 }
 
@@ -39,11 +39,11 @@ fn options() -> Options {
 }
 
 fn log(disk: &SimulatedDisk) -> Disk {
-    Disk::over("raft.db".into(), Arc::new(disk.clone())).unwrap()
+    Disk::open_in("raft.db".into(), Arc::new(disk.clone())).unwrap()
 }
 
-async fn made(disk: &SimulatedDisk) -> Consensus {
-    over(log(disk), Snapshots::in_memory(), options()).await
+async fn start_on(disk: &SimulatedDisk) -> Consensus {
+    start_empty(log(disk), Snapshots::in_memory(), options()).await
 }
 
 async fn put(consensus: &Consensus, key: &str, value: &[u8]) -> Result<(), ProposeError> {
@@ -66,47 +66,51 @@ fn keys(store: &Store) -> BTreeMap<String, Vec<u8>> {
     store.query(&query).iter().map(|entry| (entry.key.to_string(), entry.value.clone())).collect()
 }
 
-async fn well(consensus: &Consensus) {
+async fn wait_until_healthy(consensus: &Consensus) {
     let mut health = consensus.health();
-    let mended = health.wait_for(|health| *health == Health::Well);
-    drop(tokio::time::timeout(PATIENCE, mended).await.unwrap().unwrap());
+    let recovered = health.wait_for(|health| *health == Health::Healthy);
+    drop(tokio::time::timeout(TEST_TIMEOUT, recovered).await.unwrap().unwrap());
 }
 
 /// Functions that inject and clear a disk fault.
-type Trouble = (fn(&SimulatedDisk), fn(&SimulatedDisk));
+type DiskFault = (fn(&SimulatedDisk), fn(&SimulatedDisk));
 
-const TROUBLES: [Trouble; 2] = [
-    (SimulatedDisk::fill, SimulatedDisk::make_room),
-    (SimulatedDisk::fail_syncs, SimulatedDisk::mend_syncs),
+const DISK_FAULTS: [DiskFault; 2] = [
+    (SimulatedDisk::fill, SimulatedDisk::free_space),
+    (SimulatedDisk::fail_syncs, SimulatedDisk::restore_syncs),
 ];
 
 #[tokio::test]
 async fn disk_fault_rejects_writes_and_recovers_without_restart() {
-    for (begin, end) in TROUBLES {
+    for (begin, end) in DISK_FAULTS {
         let disk = SimulatedDisk::default();
-        let consensus = made(&disk).await;
+        let consensus = start_on(&disk).await;
         put(&consensus, "before", b"1").await.unwrap();
         begin(&disk);
-        let begun = put(&consensus, "begun", &[7; 5000]).await.unwrap_err();
-        assert!(matches!(begun, ProposeError::Unconfirmed { .. }), "{begun}");
-        let text = begun.to_string();
-        assert!(text.starts_with(
-            "the write may or may not have been applied: cannot write \"raft.db\": "
-        ));
+        let in_flight = put(&consensus, "begun", &[7; 5000]).await.unwrap_err();
+        assert!(matches!(in_flight, ProposeError::Unconfirmed { .. }), "{in_flight}");
+        let text = in_flight.to_string();
+        assert!(
+            text.starts_with(
+                "the write may or may not have been applied: cannot write \"raft.db\": "
+            )
+        );
         for _ in 0..3 {
-            let refused = put(&consensus, "refused", b"").await.unwrap_err();
-            assert!(matches!(refused, ProposeError::Failed { .. }), "{refused}");
-            let text = refused.to_string();
+            let rejected = put(&consensus, "refused", b"").await.unwrap_err();
+            assert!(matches!(rejected, ProposeError::Failed { .. }), "{rejected}");
+            let text = rejected.to_string();
             assert!(text.starts_with("writes are refused: cannot write \"raft.db\": "), "{text}");
-            assert!(text.ends_with("free disk space or fix the disk, and writes will resume automatically"));
+            assert!(text.ends_with(
+                "free disk space or fix the disk, and writes will resume automatically"
+            ));
             assert!(!text.contains('\n'));
         }
         // Leader reads work too, not just stale reads.
-        consensus.ready(rt::now() + PATIENCE).await.unwrap();
+        consensus.ready(rt::now() + TEST_TIMEOUT).await.unwrap();
         assert_eq!(keys(&consensus.store()).into_keys().collect::<Vec<_>>(), ["before"]);
 
         end(&disk);
-        well(&consensus).await;
+        wait_until_healthy(&consensus).await;
         put(&consensus, "after", b"2").await.unwrap();
         let expected: BTreeMap<String, Vec<u8>> = BTreeMap::from([
             ("before".to_owned(), b"1".to_vec()),
@@ -116,7 +120,7 @@ async fn disk_fault_rejects_writes_and_recovers_without_restart() {
         assert_eq!(keys(&consensus.store()), expected);
         consensus.shutdown().await;
 
-        let consensus = made(&disk).await;
+        let consensus = start_on(&disk).await;
         assert_eq!(keys(&consensus.store()), expected);
         consensus.shutdown().await;
     }
@@ -127,7 +131,7 @@ async fn disk_fault_rejects_writes_and_recovers_without_restart() {
 async fn acknowledged_writes_survive_repeated_disk_faults() {
     const WRITERS: usize = 4;
     let disk = SimulatedDisk::default();
-    let consensus = made(&disk).await;
+    let consensus = start_on(&disk).await;
     let (stop, stopped) = rt::channel::watch::channel(false);
     let writers: Vec<_> = (0..WRITERS)
         .map(|writer| {
@@ -139,7 +143,7 @@ async fn acknowledged_writes_survive_repeated_disk_faults() {
                     match put(&consensus, &key, key.as_bytes()).await {
                         Ok(()) => acknowledged.push(key),
                         Err(ProposeError::Unconfirmed { .. }) => unconfirmed.push(key),
-                        Err(ProposeError::Failed { .. }) => well(&consensus).await,
+                        Err(ProposeError::Failed { .. }) => wait_until_healthy(&consensus).await,
                         Err(other) => panic!("{other}"),
                     }
                     if *stopped.borrow() {
@@ -151,7 +155,7 @@ async fn acknowledged_writes_survive_repeated_disk_faults() {
         })
         .collect();
     for round in 0..12 {
-        let (begin, end) = TROUBLES[round % 2];
+        let (begin, end) = DISK_FAULTS[round % 2];
         let grown = consensus.store().index() + 20;
         let mut leadership = consensus.subscribe();
         while consensus.store().index() < grown {
@@ -159,35 +163,35 @@ async fn acknowledged_writes_survive_repeated_disk_faults() {
         }
         begin(&disk);
         let mut health = consensus.health();
-        let hindered = health.wait_for(|health| health.refusal().is_some());
-        drop(tokio::time::timeout(PATIENCE, hindered).await.unwrap().unwrap());
+        let degraded = health.wait_for(|health| health.rejection_reason().is_some());
+        drop(tokio::time::timeout(TEST_TIMEOUT, degraded).await.unwrap().unwrap());
         end(&disk);
-        well(&consensus).await;
+        wait_until_healthy(&consensus).await;
     }
     stop.send_replace(true);
     let (mut acknowledged, mut unconfirmed) = (Vec::new(), Vec::new());
     for writer in writers {
-        let (done, begun) = writer.await.unwrap();
+        let (done, in_flight) = writer.await.unwrap();
         acknowledged.extend(done);
-        unconfirmed.extend(begun);
+        unconfirmed.extend(in_flight);
     }
     assert!(acknowledged.len() >= 100 && !unconfirmed.is_empty());
     let before = keys(&consensus.store());
     consensus.shutdown().await;
-    let consensus = made(&disk).await;
-    let there = keys(&consensus.store());
+    let consensus = start_on(&disk).await;
+    let stored = keys(&consensus.store());
     // Unconfirmed writes may have been applied after `before` was read.
     for (key, value) in &before {
-        assert_eq!(there.get(key), Some(value), "{key} was there");
+        assert_eq!(stored.get(key), Some(value), "{key} was there");
     }
     for key in &acknowledged {
         assert_eq!(
-            there.get(key).map(Vec::as_slice),
+            stored.get(key).map(Vec::as_slice),
             Some(key.as_bytes()),
             "{key} was acknowledged"
         );
     }
-    for (key, value) in &there {
+    for (key, value) in &stored {
         assert_eq!(value, key.as_bytes(), "the value is complete");
         assert!(acknowledged.contains(key) || unconfirmed.contains(key), "{key} was refused");
     }
@@ -197,13 +201,13 @@ async fn acknowledged_writes_survive_repeated_disk_faults() {
 #[tokio::test]
 async fn full_disk_does_not_block_shutdown() {
     let disk = SimulatedDisk::default();
-    let consensus = made(&disk).await;
+    let consensus = start_on(&disk).await;
     put(&consensus, "before", b"").await.unwrap();
     disk.fill();
     put(&consensus, "begun", b"").await.unwrap_err();
-    tokio::time::timeout(PATIENCE, consensus.shutdown()).await.unwrap();
-    disk.make_room();
-    let consensus = made(&disk).await;
+    tokio::time::timeout(TEST_TIMEOUT, consensus.shutdown()).await.unwrap();
+    disk.free_space();
+    let consensus = start_on(&disk).await;
     assert!(keys(&consensus.store()).contains_key("before"));
     consensus.shutdown().await;
 }
@@ -211,25 +215,25 @@ async fn full_disk_does_not_block_shutdown() {
 #[tokio::test]
 async fn failed_snapshot_is_retried_without_blocking_writes() {
     let directory = tempfile::tempdir().unwrap();
-    let place = directory.path().join("snapshots");
-    fs::create_dir(&place).unwrap();
-    let (snapshots, _) = Snapshots::open(&place).unwrap();
+    let snapshot_dir = directory.path().join("snapshots");
+    fs::create_dir(&snapshot_dir).unwrap();
+    let (snapshots, _) = Snapshots::open(&snapshot_dir).unwrap();
     let options = Options {
         snapshot_after_bytes: 10_000,
         snapshot_retry_after: Duration::from_millis(5),
         ..options()
     };
-    let consensus = over(log(&SimulatedDisk::default()), snapshots, options).await;
-    fs::remove_dir(&place).unwrap();
+    let consensus = start_empty(log(&SimulatedDisk::default()), snapshots, options).await;
+    fs::remove_dir(&snapshot_dir).unwrap();
     for number in 0..100 {
         put(&consensus, &number.to_string(), &[1; 1000]).await.unwrap();
     }
     assert_eq!(
         (consensus.counters().snapshots, consensus.health().borrow().clone()),
-        (0, Health::Well)
+        (0, Health::Healthy)
     );
-    fs::create_dir(&place).unwrap();
-    let deadline = rt::now() + PATIENCE;
+    fs::create_dir(&snapshot_dir).unwrap();
+    let deadline = rt::now() + TEST_TIMEOUT;
     while consensus.counters().snapshots == 0 {
         assert!(rt::now() < deadline, "no snapshot was written");
         tokio::task::yield_now().await;
@@ -237,7 +241,7 @@ async fn failed_snapshot_is_retried_without_blocking_writes() {
     put(&consensus, "after", b"").await.unwrap();
     assert_eq!(keys(&consensus.store()).len(), 101);
     consensus.shutdown().await;
-    assert!(fs::read_dir(&place).unwrap().count() > 0);
+    assert!(fs::read_dir(&snapshot_dir).unwrap().count() > 0);
 }
 
 #[tokio::test]
@@ -245,7 +249,8 @@ async fn purge_interrupted_by_crash_resumes_at_startup() {
     let directory = tempfile::tempdir().unwrap();
     let disk = SimulatedDisk::default();
     let opened = || log(&disk);
-    let consensus = after(opened(), Snapshots::open(directory.path()).unwrap(), options()).await;
+    let consensus =
+        start_from(opened(), Snapshots::open(directory.path()).unwrap(), options()).await;
     for number in 0..3 {
         put(&consensus, &number.to_string(), b"").await.unwrap();
         let mut machine = consensus.inner.machine.clone();
@@ -259,8 +264,9 @@ async fn purge_interrupted_by_crash_resumes_at_startup() {
     assert!(older.is_some() && purged(&consensus).await.is_none());
     consensus.shutdown().await;
 
-    let consensus = after(opened(), Snapshots::open(directory.path()).unwrap(), options()).await;
-    let deadline = rt::now() + PATIENCE;
+    let consensus =
+        start_from(opened(), Snapshots::open(directory.path()).unwrap(), options()).await;
+    let deadline = rt::now() + TEST_TIMEOUT;
     while purged(&consensus).await != older {
         assert!(rt::now() < deadline, "nothing was purged");
         tokio::task::yield_now().await;
@@ -278,14 +284,14 @@ async fn single_server_raises_version_and_rejects_downgrade() {
     };
     let newer = state::APPLY_VERSION + 1;
     let consensus = Consensus::open(options(newer)).await.unwrap();
-    consensus.ready(rt::now() + PATIENCE).await.unwrap();
+    consensus.ready(rt::now() + TEST_TIMEOUT).await.unwrap();
     let mut changes = consensus.subscribe();
     while consensus.store().apply_version() < newer {
-        assert!(tokio::time::timeout(PATIENCE, changes.next()).await.unwrap().is_some());
+        assert!(tokio::time::timeout(TEST_TIMEOUT, changes.next()).await.unwrap().is_some());
     }
     let more = Command::RaiseApplyVersion { version: newer + 1 };
-    let refused = consensus.propose(rt::request_id(), more).await.unwrap_err();
-    assert!(matches!(refused, ProposeError::TooNew { .. }), "{refused}");
+    let rejected = consensus.propose(rt::request_id(), more).await.unwrap_err();
+    assert!(matches!(rejected, ProposeError::TooNew { .. }), "{rejected}");
     consensus.shutdown().await;
 
     let expected = format!(
@@ -298,7 +304,7 @@ async fn single_server_raises_version_and_rejects_downgrade() {
     };
     let mut health = consensus.health();
     let failed = health.wait_for(|health| matches!(health, Health::Failed { .. }));
-    let failed = tokio::time::timeout(PATIENCE, failed).await.unwrap().unwrap().clone();
-    assert_eq!(failed.refusal().map(|reason| &**reason), Some(&*expected));
+    let failed = tokio::time::timeout(TEST_TIMEOUT, failed).await.unwrap().unwrap().clone();
+    assert_eq!(failed.rejection_reason().map(|reason| &**reason), Some(&*expected));
     consensus.shutdown().await;
 }

@@ -40,7 +40,7 @@ proptest! {
             watchers.fire(batch);
             past.extend(batch);
             for (dependencies, registration) in readers.iter().zip(&registrations) {
-                let expected = dependencies.iter().any(|d| past.iter().any(|t| d.fires(t)));
+                let expected = dependencies.iter().any(|d| past.iter().any(|t| d.is_triggered_by(t)));
                 prop_assert_eq!(registration.has_changed(), expected);
             }
         }
@@ -98,7 +98,7 @@ fn no_wake_up_is_lost() {
     const NAMES: [&str; 3] = ["a", "b", "c"];
     let watchers = Watchers::default();
     let versions: Arc<[AtomicU64; 3]> = Arc::default();
-    let late = Instant::now() + Duration::from_secs(60);
+    let deadline = Instant::now() + Duration::from_secs(60);
 
     let readers: Vec<_> = (0..6)
         .map(|reader| {
@@ -106,17 +106,17 @@ fn no_wake_up_is_lost() {
             thread::spawn(move || {
                 let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
                 runtime.unwrap().block_on(async move {
-                    let which = reader % NAMES.len();
+                    let slot = reader % NAMES.len();
                     let mut seen = 0;
                     while seen < LAST {
-                        let registration = watchers.register(&[key_dependency(NAMES[which])]);
-                        let version = versions[which].load(Ordering::SeqCst);
+                        let registration = watchers.register(&[key_dependency(NAMES[slot])]);
+                        let version = versions[slot].load(Ordering::SeqCst);
                         if version == seen {
-                            tokio::time::timeout_at(late.into(), registration.changed())
+                            tokio::time::timeout_at(deadline.into(), registration.changed())
                                 .await
-                                .unwrap_or_else(|_| panic!("{} sleeps at {seen}", NAMES[which]));
+                                .unwrap_or_else(|_| panic!("{} sleeps at {seen}", NAMES[slot]));
                         }
-                        seen = versions[which].load(Ordering::SeqCst);
+                        seen = versions[slot].load(Ordering::SeqCst);
                     }
                 });
             })
@@ -125,11 +125,11 @@ fn no_wake_up_is_lost() {
     let writers: Vec<_> = NAMES
         .into_iter()
         .enumerate()
-        .map(|(which, name)| {
+        .map(|(slot, name)| {
             let (watchers, versions) = (watchers.clone(), versions.clone());
             thread::spawn(move || {
                 for version in 1..=LAST {
-                    versions[which].store(version, Ordering::SeqCst);
+                    versions[slot].store(version, Ordering::SeqCst);
                     watchers.fire(&[key_touched(name)]);
                 }
             })

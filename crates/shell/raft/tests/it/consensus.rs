@@ -6,7 +6,7 @@ mod failpoints;
 mod memory;
 mod reading;
 mod recorded;
-mod refusal;
+mod rejection;
 mod snapshots;
 
 use std::{collections::BTreeMap, path::Path, time::Duration};
@@ -17,18 +17,18 @@ use state::{Command, Reply, Store, query};
 
 const ADDRESS: &str = "10.0.0.1:8300";
 /// Timeout for every wait in these tests.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn options(directory: &Path) -> Options {
     Options::new(Storage::Directory(directory.into()), ADDRESS)
 }
 
 async fn ready(consensus: &Consensus) -> Result<(), NotReady> {
-    consensus.ready(rt::now() + PATIENCE).await
+    consensus.ready(rt::now() + TEST_TIMEOUT).await
 }
 
 /// Opens Raft and waits until it is ready and the leader's initial writes are applied.
-async fn opened(options: Options) -> Result<Consensus, OpenError> {
+async fn open_ready(options: Options) -> Result<Consensus, OpenError> {
     let version = options.apply_version;
     let consensus = Consensus::open(options).await?;
     ready(&consensus).await.unwrap();
@@ -39,8 +39,8 @@ async fn opened(options: Options) -> Result<Consensus, OpenError> {
     Ok(consensus)
 }
 
-async fn started(directory: &Path) -> Consensus {
-    opened(options(directory)).await.unwrap()
+async fn start_in(directory: &Path) -> Consensus {
+    open_ready(options(directory)).await.unwrap()
 }
 
 fn put_command(key: &str, value: &[u8]) -> Command {

@@ -11,7 +11,7 @@ use crate::ServerOptions;
 
 /// Maximum number of cached tokens, at about 1 KB each plus shared rules. The cache is cleared if
 /// it is full of valid entries.
-const MOST: usize = 16_384;
+const MAX_IDENTITIES: usize = 16_384;
 
 #[derive(Debug)]
 pub(crate) struct Identities {
@@ -22,7 +22,7 @@ pub(crate) struct Identities {
     /// Compiled rules, shared by the cached tokens.
     pub(crate) rules: RuleCache,
     /// Identities keyed by the fingerprint of the secret.
-    known: Mutex<HashMap<Str, Arc<Identity>>>,
+    cache: Mutex<HashMap<Str, Arc<Identity>>>,
 }
 
 impl Identities {
@@ -35,27 +35,27 @@ impl Identities {
                 Authorizer::recovery(node),
             )),
             rules: RuleCache::new(options.datacenter.clone(), options.acl.default_policy),
-            known: Mutex::default(),
+            cache: Mutex::default(),
         }
     }
 
     /// Returns the cached identity for a secret's fingerprint, if it is still valid.
     pub(crate) fn find(&self, key: &Str) -> Option<Arc<Identity>> {
-        self.known().get(key).filter(|known| known.is_current()).cloned()
+        self.cache().get(key).filter(|identity| identity.is_current()).cloned()
     }
 
-    pub(crate) fn remember(&self, key: Str, identity: Arc<Identity>) {
-        let mut known = self.known();
-        if known.len() >= MOST {
-            known.retain(|_, identity| identity.is_current());
-            if known.len() >= MOST {
-                known.clear();
+    pub(crate) fn insert(&self, key: Str, identity: Arc<Identity>) {
+        let mut cache = self.cache();
+        if cache.len() >= MAX_IDENTITIES {
+            cache.retain(|_, identity| identity.is_current());
+            if cache.len() >= MAX_IDENTITIES {
+                cache.clear();
             }
         }
-        known.insert(key, identity);
+        cache.insert(key, identity);
     }
 
-    fn known(&self) -> MutexGuard<'_, HashMap<Str, Arc<Identity>>> {
-        self.known.lock()
+    fn cache(&self) -> MutexGuard<'_, HashMap<Str, Arc<Identity>>> {
+        self.cache.lock()
     }
 }

@@ -4,7 +4,7 @@ use std::sync::{Arc, Weak};
 
 use model::{
     Caller, Scope, Str, Timestamp,
-    acl::{ANONYMOUS, Authorizer, Lack, Required, Right, Token},
+    acl::{ANONYMOUS, Authorizer, MissingPermission, Permission, Required, Token},
 };
 use parking_lot::Mutex;
 use raft::{
@@ -15,7 +15,7 @@ use raft::{
 use crate::{RpcError, result_cache::ResultWatch};
 
 /// Maximum number of results that an identity records as needing no ACL filtering.
-const MAX_SEEN: usize = 8;
+const MAX_UNFILTERED_RESULTS: usize = 8;
 
 /// A caller's permissions, valid until its token changes or expires.
 #[derive(Debug)]
@@ -23,18 +23,18 @@ pub struct Identity {
     /// Accessor ID of the token, for errors and logs.
     accessor: Str,
     /// `None` grants all permissions.
-    rights: Option<Arc<Authorizer>>,
+    authorizer: Option<Arc<Authorizer>>,
     /// The token, if one was sent and is stored.
     token: Option<Arc<Token>>,
     /// Index of the last change to these permissions.
     index: u64,
     /// Expiry of the token on the monotonic clock.
-    end: Option<Instant>,
+    expires_at: Option<Instant>,
     /// Watch on the token and its roles and policies.
     registration: Option<Registration>,
     /// Recent cached results that are fully visible to this identity, so that their rows are not
     /// filtered again.
-    seen: Mutex<Vec<Weak<ResultWatch>>>,
+    unfiltered_results: Mutex<Vec<Weak<ResultWatch>>>,
 }
 
 impl Identity {
@@ -43,39 +43,39 @@ impl Identity {
     pub(crate) fn unlimited() -> Self {
         Self {
             accessor: "".into(),
-            rights: None,
+            authorizer: None,
             token: None,
             index: 0,
-            end: None,
+            expires_at: None,
             registration: None,
-            seen: Mutex::default(),
+            unfiltered_results: Mutex::default(),
         }
     }
 
     /// Creates an identity whose permissions never change.
-    pub(crate) fn fixed(accessor: Str, rights: Authorizer) -> Self {
-        Self { accessor, rights: Some(Arc::new(rights)), ..Self::unlimited() }
+    pub(crate) fn fixed(accessor: Str, authorizer: Authorizer) -> Self {
+        Self { accessor, authorizer: Some(Arc::new(authorizer)), ..Self::unlimited() }
     }
 
     /// Creates the identity of a stored token, or the anonymous identity for `None`. `index` is the
     /// last change to its permissions, and `registration` fires on the next.
     pub(crate) fn stored(
         token: Option<Arc<Token>>,
-        rights: Arc<Authorizer>,
+        authorizer: Arc<Authorizer>,
         index: u64,
-        end: Option<Instant>,
+        expires_at: Option<Instant>,
         registration: Registration,
     ) -> Self {
         Self {
             accessor: token
                 .as_ref()
                 .map_or_else(|| ANONYMOUS.into(), |one| one.accessor_id.clone()),
-            rights: Some(rights),
+            authorizer: Some(authorizer),
             token,
             index,
-            end,
+            expires_at,
             registration: Some(registration),
-            seen: Mutex::default(),
+            unfiltered_results: Mutex::default(),
         }
     }
 
@@ -89,37 +89,39 @@ impl Identity {
         self.token.as_ref()
     }
 
-    pub fn allows(&self, right: &Right) -> bool {
-        self.rights.as_ref().is_none_or(|rights| rights.allows(right))
+    pub fn allows(&self, permission: &Permission) -> bool {
+        self.authorizer.as_ref().is_none_or(|authorizer| authorizer.allows(permission))
     }
 
     pub fn sees_node(&self, scope: &Scope, name: &Str) -> bool {
-        self.rights.as_ref().is_none_or(|rights| rights.sees_node(scope, name))
+        self.authorizer.as_ref().is_none_or(|authorizer| authorizer.can_read_node(scope, name))
     }
 
     pub fn sees_service(&self, scope: &Scope, namespace: &Str, name: &Str) -> bool {
-        self.rights.as_ref().is_none_or(|rights| rights.sees_service(scope, namespace, name))
+        self.authorizer
+            .as_ref()
+            .is_none_or(|authorizer| authorizer.can_read_service(scope, namespace, name))
     }
 
     /// Returns the authorizer to filter results with; `None` if the caller is unrestricted.
-    pub(crate) const fn rights(&self) -> Option<&Arc<Authorizer>> {
-        self.rights.as_ref()
+    pub(crate) const fn authorizer(&self) -> Option<&Arc<Authorizer>> {
+        self.authorizer.as_ref()
     }
 
     /// Returns `true` if the result is known to be fully visible to this identity.
-    pub(crate) fn sees_whole(&self, answer: &Arc<ResultWatch>) -> bool {
-        let seen = self.seen.lock();
-        seen.iter().any(|one| std::ptr::eq(one.as_ptr(), Arc::as_ptr(answer)))
+    pub(crate) fn is_known_unfiltered(&self, result: &Arc<ResultWatch>) -> bool {
+        let unfiltered_results = self.unfiltered_results.lock();
+        unfiltered_results.iter().any(|entry| std::ptr::eq(entry.as_ptr(), Arc::as_ptr(result)))
     }
 
     /// Records that the result is fully visible to this identity.
-    pub(crate) fn saw_whole(&self, answer: &Arc<ResultWatch>) {
-        let mut seen = self.seen.lock();
-        seen.retain(|one| one.strong_count() > 0);
-        if seen.len() == MAX_SEEN {
-            seen.remove(0);
+    pub(crate) fn mark_unfiltered(&self, result: &Arc<ResultWatch>) {
+        let mut unfiltered_results = self.unfiltered_results.lock();
+        unfiltered_results.retain(|entry| entry.strong_count() > 0);
+        if unfiltered_results.len() == MAX_UNFILTERED_RESULTS {
+            unfiltered_results.remove(0);
         }
-        seen.push(Arc::downgrade(answer));
+        unfiltered_results.push(Arc::downgrade(result));
     }
 
     pub(crate) const fn index(&self) -> u64 {
@@ -131,8 +133,10 @@ impl Identity {
     /// # Errors
     /// [`RpcError::PermissionDenied`] with Consul's message, which names the missing permission.
     pub(crate) fn permit(&self, caller: &Caller, required: &Required) -> Result<(), RpcError> {
-        let checked = required.check(caller, &|right| self.allows(right));
-        checked.map_err(|lack: Lack| RpcError::PermissionDenied(lack.refusal(&self.accessor)))
+        let checked = required.check(caller, &|permission| self.allows(permission));
+        checked.map_err(|missing: MissingPermission| {
+            RpcError::PermissionDenied(missing.message(&self.accessor))
+        })
     }
 
     /// Returns `true` if the token has neither changed nor expired since it was resolved.
@@ -143,7 +147,8 @@ impl Identity {
             let now = Timestamp::from_millis(rt::unix_millis());
             self.token.as_ref().is_some_and(|token| token.is_expired(now))
         };
-        !has_changed && self.end.is_none_or(|end| rt::now() < end && !is_expired())
+        !has_changed
+            && self.expires_at.is_none_or(|expires_at| rt::now() < expires_at && !is_expired())
     }
 
     /// Waits until the caller's permissions may have changed.
@@ -154,18 +159,18 @@ impl Identity {
                 None => std::future::pending().await,
             }
         };
-        match self.end {
+        match self.expires_at {
             // A timeout means that the token has expired.
-            Some(end) => drop(rt::timeout_at(end, changed).await),
+            Some(expires_at) => drop(rt::timeout_at(expires_at, changed).await),
             None => changed.await,
         }
     }
 }
 
 /// Converts a token's expiration time to a monotonic deadline.
-pub(crate) fn end_of(token: &Token, now: Timestamp) -> Option<Instant> {
-    let left = token.expiration_time?.0.saturating_sub(now.0);
-    let left = std::time::Duration::from_nanos(u64::try_from(left).unwrap_or(0));
+pub(crate) fn token_deadline(token: &Token, now: Timestamp) -> Option<Instant> {
+    let remaining = token.expiration_time?.0.saturating_sub(now.0);
+    let remaining = std::time::Duration::from_nanos(u64::try_from(remaining).unwrap_or(0));
     // An expiry centuries ahead overflows `Instant` and is treated as none.
-    rt::now().checked_add(left)
+    rt::now().checked_add(remaining)
 }

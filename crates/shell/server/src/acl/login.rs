@@ -18,7 +18,7 @@ use model::{
 use serde::{Deserialize, Serialize};
 use state::{AclCommand, RequestId, query};
 
-use super::{TokenWriter, drawn, provider_keys::ProviderKeys};
+use super::{TokenWriter, provider_keys::ProviderKeys, resolve_id};
 use crate::{RpcError, error::invalid, replica::Replica};
 
 pub use self::oidc::BeginOidc;
@@ -72,10 +72,10 @@ impl LoginManager {
     pub(crate) async fn log_in(
         &self,
         request: RequestId,
-        wanted: LogIn,
+        params: LogIn,
     ) -> Result<Arc<Token>, RpcError> {
-        self.replica.ready_soon().await?;
-        let LogIn { tenancy, method, proof } = wanted;
+        self.replica.wait_ready().await?;
+        let LogIn { tenancy, method, proof } = params;
         let (method, provider) = self.provider(&tenancy, &method)?;
         let (caller, meta) = match proof {
             Proof::Bearer { text, meta } => {
@@ -87,20 +87,24 @@ impl LoginManager {
                 let settings = oidc::settings(&method, &provider)?;
                 let login = settings.login(&method.name, &state, nonce.expose(), providers::now());
                 let Some(login) = login else { return Err(oidc::unknown_state()) };
-                let kept = &self.provider_keys;
-                let caller = oidc::redeem(settings, kept, &login, &state, code.expose()).await;
+                let key_cache = &self.provider_keys;
+                let caller = oidc::redeem(settings, key_cache, &login, &state, code.expose()).await;
                 (caller.map_err(RpcError::InvalidRequest)?, login.meta)
             }
         };
         self.token_for(request, &method, &caller, &meta).await
     }
 
-    fn provider(&self, place: &Tenancy, name: &Str) -> Result<(Arc<AuthMethod>, Method), RpcError> {
-        let Some(method) = self.auth_method(place, name) else {
+    fn provider(
+        &self,
+        tenancy: &Tenancy,
+        name: &Str,
+    ) -> Result<(Arc<AuthMethod>, Method), RpcError> {
+        let Some(method) = self.auth_method(tenancy, name) else {
             let text = format!("ACL not found: auth method {name:?} not found");
             return Err(RpcError::PermissionDenied(text));
         };
-        let provider = Method::of(&method).map_err(invalid)?;
+        let provider = Method::parse(&method).map_err(invalid)?;
         Ok((method, provider))
     }
 
@@ -128,8 +132,8 @@ impl LoginManager {
         self.tokens.write_token(request, token, true).await
     }
 
-    fn auth_method(&self, place: &Tenancy, name: &Str) -> Option<Arc<AuthMethod>> {
-        let query = query::AuthMethodGet { tenancy: place.clone(), name: name.clone() };
+    fn auth_method(&self, tenancy: &Tenancy, name: &Str) -> Option<Arc<AuthMethod>> {
+        let query = query::AuthMethodGet { tenancy: tenancy.clone(), name: name.clone() };
         self.replica.store().query(&query)
     }
 
@@ -148,9 +152,9 @@ impl LoginManager {
                 return Err(RpcError::InvalidRequest(text.to_owned()));
             }
         }
-        let provider = Method::validated(&method).map_err(invalid)?;
+        let provider = Method::parse_strict(&method).map_err(invalid)?;
         let unusable = |reason| RpcError::InvalidRequest(format!("Invalid Auth Method: {reason}"));
-        providers::try_provider(&provider, &self.provider_keys).await.map_err(unusable)?;
+        providers::check_provider(&provider, &self.provider_keys).await.map_err(unusable)?;
         Ok(AclCommand::AuthMethodPut(method))
     }
 
@@ -160,22 +164,22 @@ impl LoginManager {
         request: RequestId,
         rule: &BindingRule,
     ) -> Result<(AclCommand, query::BindingRuleGet), RpcError> {
-        let (id, create) = drawn(&rule.id, request, "Binding Rule ID invalid UUID")?;
+        let (id, create) = resolve_id(&rule.id, request, "Binding Rule ID invalid UUID")?;
         let mut rule = BindingRule { id, ..rule.clone() };
         let query = query::BindingRuleGet { tenancy: rule.tenancy(), id: rule.id.clone() };
         if !create && rule.auth_method.is_empty() {
             let stored = self.replica.store().query(&query);
             rule.auth_method = stored.map(|stored| stored.auth_method.clone()).unwrap_or_default();
         }
-        let refused = |text: String| Err(RpcError::InvalidRequest(text));
+        let reject = |text: String| Err(RpcError::InvalidRequest(text));
         if rule.auth_method.is_empty() {
-            return refused("Invalid Binding Rule: no AuthMethod is set".to_owned());
+            return reject("Invalid Binding Rule: no AuthMethod is set".to_owned());
         }
         let Some(method) = self.auth_method(&rule.tenancy(), &rule.auth_method) else {
-            return refused(format!("cannot find auth method with name {:?}", rule.auth_method));
+            return reject(format!("cannot find auth method with name {:?}", rule.auth_method));
         };
-        let provider = Method::of(&method).map_err(invalid)?;
-        check_binding_rule(&rule, provider.blank()).map_err(invalid)?;
+        let provider = Method::parse(&method).map_err(invalid)?;
+        check_binding_rule(&rule, provider.blank_attributes()).map_err(invalid)?;
         Ok((AclCommand::BindingRulePut { rule, create }, query))
     }
 
@@ -183,10 +187,10 @@ impl LoginManager {
     ///
     /// # Errors
     /// Fails if the method's type is not `oidc` or the redirect URI is not allowed.
-    pub(crate) async fn begin_oidc(&self, wanted: BeginOidc) -> Result<String, RpcError> {
-        self.replica.ready_soon().await?;
-        let (method, provider) = self.provider(&wanted.tenancy, &wanted.method)?;
-        oidc::login_url(&method, &provider, wanted).await
+    pub(crate) async fn begin_oidc(&self, params: BeginOidc) -> Result<String, RpcError> {
+        self.replica.wait_ready().await?;
+        let (method, provider) = self.provider(&params.tenancy, &params.method)?;
+        oidc::login_url(&method, &provider, params).await
     }
 }
 

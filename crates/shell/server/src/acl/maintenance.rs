@@ -8,52 +8,54 @@ use model::{
 };
 use state::{Accepted, AclCommand, Command, TableId, WALL_CLOCK, query};
 
-use super::tokens::management;
+use super::tokens::management_link;
 use crate::{RpcError, replica::Replica, tasks::Term};
 
 /// Minimum interval between passes, so that tokens that expire close together are deleted in one
 /// batch.
-const PACE: Duration = Duration::from_secs(1);
+const MIN_REAP_INTERVAL: Duration = Duration::from_secs(1);
 /// Polling interval while waiting for the cluster's apply version to support the ACL commands.
-const MOMENT: Duration = Duration::from_millis(50);
+const VERSION_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Runs until this server loses leadership.
-pub(crate) async fn keep_acl(replica: &Replica, term: &Term) {
+pub(crate) async fn maintain_acls(replica: &Replica, term: &Term) {
     let mut changes = replica.consensus().subscribe_to(&[TableId::AclTokenEnds]);
     // Newly started servers agree on an apply version shortly after startup.
     while replica.store().apply_version() < WALL_CLOCK {
-        if !term.sleep(MOMENT).await {
+        if !term.sleep(VERSION_POLL_INTERVAL).await {
             return;
         }
     }
     loop {
-        let kept = write_builtin_acl(replica).await;
-        if let Err(error) = &kept {
+        let written = write_builtin_acl(replica).await;
+        if let Err(error) = &written {
             tracing::warn!(%error, "failed to write the built-in ACL objects; retrying");
         }
         let expired = expire_tokens(replica).await;
         if let Err(error) = &expired {
             tracing::warn!(%error, "failed to delete expired tokens; retrying");
         }
-        if !term.sleep(PACE).await {
+        if !term.sleep(MIN_REAP_INTERVAL).await {
             return;
         }
-        let has_failed = kept.is_err() || expired.is_err();
-        let end = replica.store().next_acl_token_end();
+        let has_failed = written.is_err() || expired.is_err();
+        let expiry = replica.store().next_acl_token_expiration();
         tokio::select! {
-            goes_on = term.next_change(&mut changes, has_failed) => {
-                if !goes_on {
+            is_leader = term.next_change(&mut changes, has_failed) => {
+                if !is_leader {
                     return;
                 }
             }
-            () = replica.clock().reaches(end.unwrap_or_default()), if end.is_some() => {}
+            () = replica.clock().sleep_until(expiry.unwrap_or_default()), if expiry.is_some() => {}
         }
     }
 }
 
 async fn expire_tokens(replica: &Replica) -> Result<(), RpcError> {
-    let is_over = || replica.store().next_acl_token_end().is_some_and(|end| end <= replica.now());
-    while is_over() {
+    let has_expired = || {
+        replica.store().next_acl_token_expiration().is_some_and(|expiry| expiry <= replica.now())
+    };
+    while has_expired() {
         let command = Command::Acl(AclCommand::Expire);
         if replica.command(command).await? != Accepted::Bool(true) {
             return Ok(());
@@ -89,7 +91,7 @@ pub(crate) async fn write_builtin_acl(replica: &Replica) -> Result<(), RpcError>
     let accessor: Str = uuid::Uuid::new_v4().to_string().into();
     let mut token = Token::new(&Tenancy::default(), accessor, secret);
     token.description = "Initial Management Token".into();
-    token.grants.policies = vec![management()];
+    token.grants.policies = vec![management_link()];
     token.create_time = replica.now();
     // It counts as the ACL bootstrap if there has been none.
     let command = match replica.store().acl_is_bootstrapped() {

@@ -5,12 +5,14 @@ use std::sync::Arc;
 
 use model::{
     Tenancy,
-    acl::{Access::Write, AuthMethod, BindingRule, Policy, Required, Resource, Right, Role, Rules},
+    acl::{
+        Access::Write, AuthMethod, BindingRule, Permission, Policy, Required, Resource, Role, Rules,
+    },
 };
 use serde::{Deserialize, Serialize};
 use state::{AclCommand, Command, RequestId, Store, query};
 
-use super::{LoginManager, drawn};
+use super::{LoginManager, resolve_id};
 use crate::{RpcError, error::invalid, replica::Replica};
 
 /// A request to write an ACL object. An empty ID creates a new one.
@@ -39,7 +41,7 @@ impl AclObject {
 
 impl SetAclObject {
     pub(crate) fn requires(&self) -> Required {
-        Right::to_all(Resource::Acl, Write, &self.0.tenancy())
+        Permission::unnamed(Resource::Acl, Write, &self.0.tenancy())
     }
 }
 
@@ -62,11 +64,11 @@ impl AclObjectWriter {
     pub(crate) async fn set_acl_object(
         &self,
         request: RequestId,
-        wanted: SetAclObject,
+        params: SetAclObject,
     ) -> Result<AclObject, RpcError> {
-        self.replica.ready_soon().await?;
-        let SetAclObject(object) = wanted;
-        let place = object.tenancy();
+        self.replica.wait_ready().await?;
+        let SetAclObject(object) = params;
+        let tenancy = object.tenancy();
         Ok(match object {
             AclObject::Policy(policy) => AclObject::Policy(
                 self.commit_and_read(request, self.policy_command(request, &policy)?).await?,
@@ -76,7 +78,7 @@ impl AclObjectWriter {
             }
             AclObject::AuthMethod(method) => {
                 let method = AuthMethod::clone(&method);
-                let query = query::AuthMethodGet { tenancy: place, name: method.name.clone() };
+                let query = query::AuthMethodGet { tenancy, name: method.name.clone() };
                 let command = self.logins.auth_method_command(method).await?;
                 AclObject::AuthMethod(self.commit_and_read(request, (command, query)).await?)
             }
@@ -104,7 +106,7 @@ impl AclObjectWriter {
         policy: &Policy,
     ) -> Result<(AclCommand, query::PolicyGet), RpcError> {
         policy.validate().map_err(invalid)?;
-        let (id, create) = drawn(&policy.id, request, "Policy ID invalid UUID")?;
+        let (id, create) = resolve_id(&policy.id, request, "Policy ID invalid UUID")?;
         if policy.is_builtin() {
             check_builtin(policy, &self.replica.store())?;
         }
@@ -116,7 +118,7 @@ impl AclObjectWriter {
 }
 
 fn role_command(request: RequestId, role: &Role) -> Result<(AclCommand, query::RoleGet), RpcError> {
-    let (id, create) = drawn(&role.id, request, "Role ID invalid UUID")?;
+    let (id, create) = resolve_id(&role.id, request, "Role ID invalid UUID")?;
     let role = Role { id, ..role.clone() }.normalised().map_err(invalid)?;
     let query = query::RoleGet { tenancy: role.tenancy(), id: role.id.clone() };
     Ok((AclCommand::RolePut { role, create }, query))
@@ -126,13 +128,13 @@ fn role_command(request: RequestId, role: &Role) -> Result<(AclCommand, query::R
 fn check_builtin(policy: &Policy, store: &Store) -> Result<(), RpcError> {
     let query = query::PolicyGet { tenancy: policy.tenancy(), id: policy.id.clone() };
     let Some(stored) = store.query(&query) else { return Ok(()) };
-    let refused =
+    let reject =
         |what: &str| Err(RpcError::InvalidRequest(format!("Changing the {what} is not permitted")));
     if !policy.datacenters.is_empty() {
-        return refused(&format!("Datacenters of the {} policy", stored.name));
+        return reject(&format!("Datacenters of the {} policy", stored.name));
     }
     if policy.rules != stored.rules {
-        return refused(&format!("Rules for the builtin {} policy", stored.name));
+        return reject(&format!("Rules for the builtin {} policy", stored.name));
     }
     Ok(())
 }

@@ -19,10 +19,10 @@ const MAX_SETS: usize = 32;
 
 /// Cached key sets, one per source, oldest first.
 #[derive(Debug, Default)]
-pub(crate) struct ProviderKeys(Mutex<VecDeque<Kept>>);
+pub(crate) struct ProviderKeys(Mutex<VecDeque<CachedKeySet>>);
 
 #[derive(Debug)]
-struct Kept {
+struct CachedKeySet {
     source: KeySource,
     /// `None` after an invalidation.
     keys: Option<Arc<KeySet>>,
@@ -39,46 +39,46 @@ impl ProviderKeys {
     ///
     /// # Errors
     /// The error of `published`, unless a cached set no older than [`MAX_STALE`] matches.
-    pub(crate) async fn fitting(
+    pub(crate) async fn find_matching(
         &self,
         source: &KeySource,
-        fits: impl Fn(&KeySet) -> bool,
+        is_match: impl Fn(&KeySet) -> bool,
         published: impl Future<Output = Result<KeySet, String>>,
     ) -> Result<Option<Arc<KeySet>>, String> {
-        let asked = rt::now();
-        if let Some(keys) = self.get(source, asked).filter(|keys| fits(keys)) {
+        let requested_at = rt::now();
+        if let Some(keys) = self.get(source, requested_at).filter(|keys| is_match(keys)) {
             return Ok(Some(keys));
         }
         match published.await {
             Ok(keys) => {
                 let keys = Arc::new(keys);
-                self.put(source, Arc::clone(&keys), asked);
-                Ok(Some(keys).filter(|keys| fits(keys)))
+                self.put(source, Arc::clone(&keys), requested_at);
+                Ok(Some(keys).filter(|keys| is_match(keys)))
             }
             Err(error) => {
                 let stale = self.after_failure(source, &error, rt::now());
-                stale.filter(|keys| fits(keys)).map(Some).ok_or(error)
+                stale.filter(|keys| is_match(keys)).map(Some).ok_or(error)
             }
         }
     }
 
     /// Returns the cached keys of a source, unless they are due for a refresh.
     fn get(&self, source: &KeySource, now: Instant) -> Option<Arc<KeySet>> {
-        let is_good = |kept: &&Kept| kept.source == *source && now < kept.refresh_at;
-        self.sets().iter().find(is_good)?.keys.clone()
+        let is_fresh = |entry: &&CachedKeySet| entry.source == *source && now < entry.refresh_at;
+        self.sets().iter().find(is_fresh)?.keys.clone()
     }
 
     /// Postpones the next refresh after one has failed, and returns the keys that remain usable.
     fn after_failure(&self, source: &KeySource, error: &str, now: Instant) -> Option<Arc<KeySet>> {
         let mut sets = self.sets();
-        let kept = sets.iter_mut().find(|kept| kept.source == *source)?;
-        let end = kept.since + MAX_STALE;
-        let keys = kept.keys.clone().filter(|_| now < end)?;
-        if now >= kept.refresh_at {
-            kept.refresh_at = end.min(now + REFRESH_INTERVAL);
+        let entry = sets.iter_mut().find(|entry| entry.source == *source)?;
+        let expires_at = entry.since + MAX_STALE;
+        let keys = entry.keys.clone().filter(|_| now < expires_at)?;
+        if now >= entry.refresh_at {
+            entry.refresh_at = expires_at.min(now + REFRESH_INTERVAL);
             tracing::warn!(
                 error,
-                expires_in_seconds = (end - now).as_secs(),
+                expires_in_seconds = (expires_at - now).as_secs(),
                 "failed to refresh the keys of an auth method's provider; using the cached keys"
             );
         }
@@ -86,30 +86,35 @@ impl ProviderKeys {
     }
 
     /// Caches keys, dated by the start of their fetch.
-    fn put(&self, source: &KeySource, keys: Arc<KeySet>, asked: Instant) {
-        let (source, refresh_at) = (source.clone(), asked + LIFETIME);
-        self.keep(Kept { source, keys: Some(keys), since: asked, refresh_at });
+    fn put(&self, source: &KeySource, keys: Arc<KeySet>, requested_at: Instant) {
+        let (source, refresh_at) = (source.clone(), requested_at + LIFETIME);
+        self.insert(CachedKeySet { source, keys: Some(keys), since: requested_at, refresh_at });
     }
 
     /// Forces the next login to fetch the keys.
-    pub(crate) fn forget(&self, source: &KeySource, now: Instant) {
-        self.keep(Kept { source: source.clone(), keys: None, since: now, refresh_at: now });
+    pub(crate) fn invalidate(&self, source: &KeySource, now: Instant) {
+        self.insert(CachedKeySet {
+            source: source.clone(),
+            keys: None,
+            since: now,
+            refresh_at: now,
+        });
     }
 
-    fn keep(&self, new: Kept) {
+    fn insert(&self, new: CachedKeySet) {
         let mut sets = self.sets();
         // A slow response must not restore a revoked key.
-        if sets.iter().any(|kept| kept.source == new.source && kept.since > new.since) {
+        if sets.iter().any(|entry| entry.source == new.source && entry.since > new.since) {
             return;
         }
-        sets.retain(|kept| kept.source != new.source);
+        sets.retain(|entry| entry.source != new.source);
         if sets.len() == MAX_SETS {
             sets.pop_front();
         }
         sets.push_back(new);
     }
 
-    fn sets(&self) -> MutexGuard<'_, VecDeque<Kept>> {
+    fn sets(&self) -> MutexGuard<'_, VecDeque<CachedKeySet>> {
         self.0.lock()
     }
 }
@@ -121,25 +126,25 @@ mod tests {
     #[test]
     fn discards_keys_fetched_before_invalidation() {
         let source = KeySource::KeySet { url: "a".into(), ca: "".into() };
-        let (kept, asked) = (ProviderKeys::default(), rt::now());
-        let now = asked + Duration::from_secs(1);
-        kept.forget(&source, now);
-        kept.put(&source, Arc::default(), asked);
-        assert!(kept.get(&source, now).is_none());
-        kept.put(&source, Arc::default(), now);
-        assert!(kept.get(&source, now).is_some());
+        let (cache, requested_at) = (ProviderKeys::default(), rt::now());
+        let now = requested_at + Duration::from_secs(1);
+        cache.invalidate(&source, now);
+        cache.put(&source, Arc::default(), requested_at);
+        assert!(cache.get(&source, now).is_none());
+        cache.put(&source, Arc::default(), now);
+        assert!(cache.get(&source, now).is_some());
     }
 
     #[test]
     fn cache_is_bounded_in_size_and_age() {
         let source = |n: usize| KeySource::KeySet { url: n.to_string().into(), ca: "".into() };
-        let (kept, now) = (ProviderKeys::default(), rt::now());
+        let (cache, now) = (ProviderKeys::default(), rt::now());
         for n in 0..=MAX_SETS {
-            kept.put(&source(n), Arc::default(), now);
+            cache.put(&source(n), Arc::default(), now);
         }
-        assert!(kept.get(&source(0), now).is_none());
-        assert!(kept.get(&source(1), now + LIFETIME / 2).is_some());
-        assert!(kept.get(&source(1), now + LIFETIME).is_none());
+        assert!(cache.get(&source(0), now).is_none());
+        assert!(cache.get(&source(1), now + LIFETIME / 2).is_some());
+        assert!(cache.get(&source(1), now + LIFETIME).is_none());
     }
 
     #[tokio::test(start_paused = true)]
@@ -147,26 +152,30 @@ mod tests {
         let source = KeySource::KeySet { url: "a".into(), ca: "".into() };
         let cache = ProviderKeys::default();
         // Returns whether keys were found and whether a fetch was made.
-        let log_in = async |is_up: bool, fits: bool| {
-            let mut asked = false;
+        let log_in = async |is_up: bool, is_match: bool| {
+            let mut was_fetched = false;
             let published = async {
-                asked = true;
+                was_fetched = true;
                 if is_up { Ok(KeySet::default()) } else { Err("down".to_owned()) }
             };
-            let found = cache.fitting(&source, |_| fits, published).await;
-            (found.is_ok_and(|keys| keys.is_some()), asked)
+            let found = cache.find_matching(&source, |_| is_match, published).await;
+            (found.is_ok_and(|keys| keys.is_some()), was_fetched)
         };
         assert_eq!(log_in(true, true).await, (true, true));
         tokio::time::advance(LIFETIME).await;
         assert_eq!(log_in(false, true).await, (true, true));
-        assert_eq!(log_in(false, true).await, (true, false), "logins skip the fetch during the backoff");
+        assert_eq!(
+            log_in(false, true).await,
+            (true, false),
+            "logins skip the fetch during the backoff"
+        );
         assert_eq!(log_in(false, false).await, (false, true), "an unknown key");
         tokio::time::advance(REFRESH_INTERVAL).await;
         assert_eq!(log_in(false, true).await, (true, true));
         tokio::time::advance(MAX_STALE).await;
         assert_eq!(log_in(false, true).await, (false, true));
         assert_eq!(log_in(true, true).await, (true, true));
-        cache.forget(&source, rt::now());
+        cache.invalidate(&source, rt::now());
         assert_eq!(log_in(false, true).await, (false, true), "invalidated keys are not served");
     }
 }

@@ -20,12 +20,12 @@ use state::{Reader, query};
 
 use super::{
     identities::Identities,
-    identity::{Identity, end_of},
+    identity::{Identity, token_deadline},
 };
 use crate::{RpcError, replica::Replica};
 
 /// Names of the legacy root ACLs, which are never valid secrets.
-const WORDS: [&str; 3] = ["allow", "deny", "manage"];
+const LEGACY_ROOT_ACLS: [&str; 3] = ["allow", "deny", "manage"];
 
 /// Resolves callers to their permissions, through a cache.
 #[derive(Debug)]
@@ -53,21 +53,21 @@ impl AclResolver {
             Caller::Recovery => return Ok(identities.recovery.clone()),
             Caller::Client(secret) => secret.as_ref().map(|secret| secret.expose().as_str()),
         };
-        if secret.is_some_and(|secret| WORDS.contains(&secret)) {
+        if secret.is_some_and(|secret| LEGACY_ROOT_ACLS.contains(&secret)) {
             return Err(RpcError::InvalidRequest("Cannot resolve root ACL".into()));
         }
         let key = fingerprint(secret.unwrap_or(ANONYMOUS_SECRET));
-        if let Some(known) = identities.find(&key) {
+        if let Some(cached) = identities.find(&key) {
             self.replica.metrics().count("acl.token.cache_hit");
-            return Ok(known);
+            return Ok(cached);
         }
         self.replica.metrics().count("acl.token.cache_miss");
-        let began = rt::now();
+        let start = rt::now();
         let found = self.look_up(&key);
-        let took = rt::now().saturating_duration_since(began);
-        self.replica.metrics().measure("acl.ResolveToken", took);
+        let elapsed = rt::now().saturating_duration_since(start);
+        self.replica.metrics().measure("acl.ResolveToken", elapsed);
         let found = Arc::new(found?);
-        identities.remember(key, found.clone());
+        identities.insert(key, found.clone());
         Ok(found)
     }
 
@@ -76,27 +76,27 @@ impl AclResolver {
         // The anonymous secret is equivalent to no token.
         let is_anonymous = *secret == fingerprint(ANONYMOUS_SECRET);
         let now = self.replica.now();
-        let (found, index, registration) = self.replica.watched(|reader| {
-            let token = token_of(reader, secret).filter(|token| !token.is_expired(now))?;
-            Some((policies_of(reader, &token), token))
+        let (found, index, registration) = self.replica.read_and_watch(|reader| {
+            let token = read_token(reader, secret).filter(|token| !token.is_expired(now))?;
+            Some((read_policies(reader, &token), token))
         });
         if found.is_none() && !is_anonymous {
             let is_bootstrapped = self.replica.store().acl_is_bootstrapped();
             return Err(RpcError::TokenNotFound { is_bootstrapped });
         }
         let (policies, found) = found.unzip();
-        let rights = self.identities.rules.authorizer(&policies.unwrap_or_default())?;
-        let end = found.as_ref().and_then(|token| end_of(token, self.replica.now()));
+        let authorizer = self.identities.rules.authorizer(&policies.unwrap_or_default())?;
+        let expires_at = found.as_ref().and_then(|token| token_deadline(token, self.replica.now()));
         let token = found.filter(|_| !is_anonymous);
-        Ok(Identity::stored(token, rights, index, end, registration))
+        Ok(Identity::stored(token, authorizer, index, expires_at, registration))
     }
 }
 
-fn token_of(reader: &Reader<'_>, secret: &Str) -> Option<Arc<Token>> {
+fn read_token(reader: &Reader<'_>, secret: &Str) -> Option<Arc<Token>> {
     reader.query(&query::TokenGetSelf { fingerprint: secret.clone() })
 }
 
-fn policies_of(reader: &Reader<'_>, token: &Token) -> Vec<Arc<Policy>> {
+fn read_policies(reader: &Reader<'_>, token: &Token) -> Vec<Arc<Policy>> {
     let expanded =
         query::TokenGetExpanded { tenancy: token.tenancy(), accessor: token.accessor_id.clone() };
     match reader.query(&expanded) {

@@ -56,28 +56,28 @@ impl RuleCache {
     /// # Errors
     /// Fails if a policy cannot be parsed: skipping it could grant what it denies.
     pub(crate) fn authorizer(&self, policies: &[Arc<Policy>]) -> Result<Arc<Authorizer>, RpcError> {
-        let here = &*self.datacenter;
-        if !policies.is_empty() && !policies.iter().any(|policy| policy.holds_in(here)) {
+        let datacenter = &*self.datacenter;
+        if !policies.is_empty() && !policies.iter().any(|policy| policy.applies_in(datacenter)) {
             tracing::warn!(
-                datacenter = here,
+                datacenter = datacenter,
                 "a token in use has permissions only in other datacenters"
             );
         }
         let applying = policies
             .iter()
-            .filter(|policy| policy.holds_in(here) || policy.only_restricts_in(here));
+            .filter(|policy| policy.applies_in(datacenter) || policy.only_restricts_in(datacenter));
         let mut keyed: Vec<_> = applying.map(|policy| (policy.cache_key(), policy)).collect();
         keyed.sort_by(|a, b| a.0.cmp(&b.0));
         let key = fingerprint(&keyed.iter().map(|(key, _)| &**key).collect::<String>());
-        let known = self.entries().merged.get(&key).and_then(|set| set.authorizer.upgrade());
-        if let Some(known) = known {
-            return Ok(known);
+        let cached = self.entries().merged.get(&key).and_then(|set| set.authorizer.upgrade());
+        if let Some(cached) = cached {
+            return Ok(cached);
         }
         // Parsing and merging happen outside the lock, so a large policy delays no other token.
         let (mut rules, mut parts) = (Rules::default(), Vec::new());
         for (key, policy) in keyed {
             let part = self.parsed(key, policy)?;
-            match policy.holds_in(here) {
+            match policy.applies_in(datacenter) {
                 true => rules.merge(&part),
                 false => rules.merge(&part.without_grants()),
             }
@@ -90,9 +90,9 @@ impl RuleCache {
     }
 
     fn parsed(&self, key: Str, policy: &Policy) -> Result<Arc<Rules>, RpcError> {
-        let known = self.entries().parsed.get(&key).and_then(Weak::upgrade);
-        if let Some(known) = known {
-            return Ok(known);
+        let cached = self.entries().parsed.get(&key).and_then(Weak::upgrade);
+        if let Some(cached) = cached {
+            return Ok(cached);
         }
         let rules = Arc::new(policy.load_rules().map_err(|error| {
             RpcError::Internal(format!("the policy \"{}\" cannot be read: {error}", policy.name))
@@ -116,8 +116,8 @@ impl Entries {
         authorizer: Arc<Authorizer>,
         parts: Vec<Arc<Rules>>,
     ) -> Arc<Authorizer> {
-        if let Some(known) = self.merged.get(&key).and_then(|set| set.authorizer.upgrade()) {
-            return known;
+        if let Some(cached) = self.merged.get(&key).and_then(|set| set.authorizer.upgrade()) {
+            return cached;
         }
         self.merged.insert(key, Merged { authorizer: Arc::downgrade(&authorizer), _parts: parts });
         if self.merged.len() >= self.prune_at {
@@ -137,7 +137,7 @@ fn is_cached(policy: &Policy) -> bool {
 mod tests {
     use model::{
         Tenancy,
-        acl::{Access, Names, Resource, Right},
+        acl::{Access, Names, Permission, Resource},
     };
 
     use super::*;
@@ -145,7 +145,7 @@ mod tests {
     fn policy(label: &str, level: &str) -> Policy {
         let padding = " ".repeat(MIN_CACHED_TEXT);
         let rules = format!("key_prefix \"{label}\" {{ policy = \"{level}\" }}{padding}").into();
-        Policy { id: label.into(), rules, ..Policy::new(&Tenancy::default()) }.sealed()
+        Policy { id: label.into(), rules, ..Policy::new(&Tenancy::default()) }.with_hash()
     }
 
     fn resolve(cache: &RuleCache, policies: &[&Policy]) -> Arc<Authorizer> {
@@ -155,7 +155,7 @@ mod tests {
 
     fn may_write(authorizer: &Authorizer, key: &str) -> bool {
         let (resource, access, names) = (Resource::Key, Access::Write, Names::One(key.into()));
-        authorizer.allows(&Right { resource, access, names, tenancy: Tenancy::default() })
+        authorizer.allows(&Permission { resource, access, names, tenancy: Tenancy::default() })
     }
 
     #[test]
@@ -192,7 +192,7 @@ mod tests {
     #[test]
     fn policy_with_uppercase_datacenter_only_denies() {
         let cache = RuleCache::new("dc1".into(), DefaultPolicy::Deny);
-        let scoped = |policy| Policy { datacenters: vec!["DC1".into()], ..policy }.sealed();
+        let scoped = |policy| Policy { datacenters: vec!["DC1".into()], ..policy }.with_hash();
         let (grant, denial) = (scoped(policy("a", "write")), scoped(policy("bb", "deny")));
         let authorizer = resolve(&cache, &[&grant, &denial, &policy("b", "write")]);
         assert_eq!(["a", "b", "bb"].map(|key| may_write(&authorizer, key)), [false, true, false]);

@@ -4,16 +4,16 @@ use std::{io, path::PathBuf, sync::Arc};
 
 use model::{
     Secret, Str, Tenancy,
-    acl::{Access::Write, Link, Required, Resource, Right, Token, is_uuid},
+    acl::{Access::Write, Link, Permission, Required, Resource, Token, is_uuid},
 };
 use raft::rt;
 use serde::{Deserialize, Serialize};
-use state::{AclCommand, AclRefusal, Command, Refusal, RequestId, query};
+use state::{AclApplyError, AclCommand, ApplyError, Command, RequestId, query};
 
 use crate::{
     RpcError,
     error::invalid,
-    replica::{Replica, uuid_of},
+    replica::{Replica, uuid_from_request},
 };
 
 /// File in the data directory to which an operator writes the reset index to allow another
@@ -60,7 +60,7 @@ impl SetToken {
             Self::Create { token, .. } | Self::Update { token, .. } => &token.tenancy(),
             Self::Clone { tenancy, .. } => tenancy,
         };
-        Right::to_all(Resource::Acl, Write, tenancy)
+        Permission::unnamed(Resource::Acl, Write, tenancy)
     }
 }
 
@@ -82,10 +82,10 @@ impl TokenWriter {
     pub(crate) async fn set_token(
         &self,
         request: RequestId,
-        wanted: SetToken,
+        params: SetToken,
     ) -> Result<Arc<Token>, RpcError> {
-        self.replica.ready_soon().await?;
-        let (token, create) = match wanted {
+        self.replica.wait_ready().await?;
+        let (token, create) = match params {
             SetToken::Create { token, ttl } => {
                 if !token.auth_method.is_empty() {
                     let text = "AuthMethod field is disallowed outside of login";
@@ -110,9 +110,9 @@ impl TokenWriter {
         create: bool,
     ) -> Result<Arc<Token>, RpcError> {
         let token = token.normalised().map_err(invalid)?;
-        let (place, accessor) = (token.tenancy(), token.accessor_id.clone());
+        let (tenancy, accessor) = (token.tenancy(), token.accessor_id.clone());
         self.replica.commit(request, Command::Acl(AclCommand::TokenPut { token, create })).await?;
-        self.stored_token(&place, &accessor)
+        self.stored_token(&tenancy, &accessor)
     }
 
     /// Fills in a new token's missing IDs, creation time and expiry.
@@ -123,7 +123,7 @@ impl TokenWriter {
         ttl: i64,
     ) -> Result<Token, RpcError> {
         match &*token.accessor_id {
-            "" => token.accessor_id = uuid_of(request),
+            "" => token.accessor_id = uuid_from_request(request),
             id => Token::check_id("AccessorID", id).map_err(invalid)?,
         }
         match &**token.secret_id.expose() {
@@ -131,36 +131,37 @@ impl TokenWriter {
             id => Token::check_id("SecretID", id).map_err(invalid)?,
         }
         token.create_time = self.replica.now();
-        let end = token.expiration_time.take();
-        token.expiring(ttl, end).map_err(invalid)
+        let expiry = token.expiration_time.take();
+        token.with_expiration(ttl, expiry).map_err(invalid)
     }
 
     fn changed_token(&self, token: Token, ttl: i64) -> Result<Token, RpcError> {
-        let refused = |text: String| Err(RpcError::InvalidRequest(text));
+        let reject = |text: String| Err(RpcError::InvalidRequest(text));
         let accessor = &token.accessor_id;
         if !is_uuid(accessor) {
-            return refused("AccessorID is not a valid UUID".to_owned());
+            return reject("AccessorID is not a valid UUID".to_owned());
         }
         let stored = self.replica.store().acl_token_by_accessor(accessor, self.replica.now());
         let stored = stored.filter(|stored| stored.tenancy() == token.tenancy());
         let Some(stored) = stored else {
-            return refused(format!("Cannot find token {accessor:?}"));
+            return reject(format!("Cannot find token {accessor:?}"));
         };
         let secret = token.secret_id.expose();
         if !secret.is_empty() && !stored.secret_id.matches(&token.secret_id) {
-            return refused("Changing a token's SecretID is not permitted".to_owned());
+            return reject("Changing a token's SecretID is not permitted".to_owned());
         }
         if token.local != stored.local {
-            return refused(format!("Cannot toggle local mode of {accessor}"));
+            return reject(format!("Cannot toggle local mode of {accessor}"));
         }
         if !token.auth_method.is_empty()
             && !token.auth_method.eq_ignore_ascii_case(&stored.auth_method)
         {
-            return refused(format!("Cannot change AuthMethod of {accessor}"));
+            return reject(format!("Cannot change AuthMethod of {accessor}"));
         }
-        let same_end = token.expiration_time.is_none_or(|end| Some(end) == stored.expiration_time);
-        if ttl != 0 || !same_end {
-            return refused(format!("Cannot change expiration time of {accessor}"));
+        let is_same_expiry =
+            token.expiration_time.is_none_or(|expiry| Some(expiry) == stored.expiration_time);
+        if ttl != 0 || !is_same_expiry {
+            return reject(format!("Cannot change expiration time of {accessor}"));
         }
         let Token { name, description, grants, roles, .. } = token;
         Ok(Token { name, description, grants, roles, ..Token::clone(&stored) })
@@ -168,13 +169,13 @@ impl TokenWriter {
 
     fn copied_token(
         &self,
-        place: &Tenancy,
+        tenancy: &Tenancy,
         accessor: &str,
         description: &Str,
     ) -> Result<Token, RpcError> {
-        let stored = self.stored_token(place, accessor)?;
+        let stored = self.stored_token(tenancy, accessor)?;
         if stored.is_expired(self.replica.now()) {
-            return Err(no_token());
+            return Err(token_not_found());
         }
         if !stored.auth_method.is_empty() {
             let text = "Cannot clone a token created from an auth method";
@@ -189,9 +190,9 @@ impl TokenWriter {
         })
     }
 
-    fn stored_token(&self, place: &Tenancy, accessor: &str) -> Result<Arc<Token>, RpcError> {
-        let query = query::TokenGet { tenancy: place.clone(), accessor: accessor.into() };
-        self.replica.store().query(&query).ok_or_else(no_token)
+    fn stored_token(&self, tenancy: &Tenancy, accessor: &str) -> Result<Arc<Token>, RpcError> {
+        let query = query::TokenGet { tenancy: tenancy.clone(), accessor: accessor.into() };
+        self.replica.store().query(&query).ok_or_else(token_not_found)
     }
 
     /// Creates the first management token. Bootstrapping again requires the reset file in the
@@ -202,9 +203,9 @@ impl TokenWriter {
     pub(crate) async fn bootstrap_acl(
         &self,
         request: RequestId,
-        wanted: BootstrapAcl,
+        params: BootstrapAcl,
     ) -> Result<Arc<Token>, RpcError> {
-        self.replica.ready_soon().await?;
+        self.replica.wait_ready().await?;
         if self.replica.options().acl.initial_management.is_some()
             && !self.replica.store().acl_is_bootstrapped()
         {
@@ -212,7 +213,7 @@ impl TokenWriter {
             let text = "Permission denied: the first token is that of acl.tokens.initial_management; use it";
             return Err(RpcError::PermissionDenied(text.to_owned()));
         }
-        let secret = match wanted.secret {
+        let secret = match params.secret {
             None => new_secret(),
             Some(secret) => {
                 let text = secret.expose();
@@ -220,19 +221,19 @@ impl TokenWriter {
                     return Err(RpcError::InvalidRequest("uuid string is wrong length".to_owned()));
                 }
                 let is_taken = self.replica.store().acl_token(text, self.replica.now()).is_some();
-                if is_taken || text.starts_with(model::acl::RESERVED_IDS) {
+                if is_taken || text.starts_with(model::acl::RESERVED_ID_PREFIX) {
                     let text = "Provided token cannot be used because a token with that secret already exists.";
                     return Err(RpcError::InvalidRequest(text.to_owned()));
                 }
                 secret
             }
         };
-        let mut token = Token::new(&Tenancy::default(), uuid_of(request), secret);
+        let mut token = Token::new(&Tenancy::default(), uuid_from_request(request), secret);
         token.description = "Bootstrap Token (Global Management)".into();
-        token.grants.policies = vec![management()];
+        token.grants.policies = vec![management_link()];
         token.create_time = self.replica.now();
         let accessor = token.accessor_id.clone();
-        self.management_policy().await?;
+        self.wait_for_management_policy().await?;
         let reset = self.reset_index().await?;
         self.replica.commit(request, Command::Acl(AclCommand::Bootstrap { token, reset })).await?;
         tracing::info!(accessor = %accessor, "ACL bootstrap completed");
@@ -240,12 +241,12 @@ impl TokenWriter {
     }
 
     /// Waits for the `global-management` policy, which a new leader writes first.
-    async fn management_policy(&self) -> Result<(), RpcError> {
+    async fn wait_for_management_policy(&self) -> Result<(), RpcError> {
         let mut changes = self.replica.consensus().subscribe();
-        let deadline = rt::now() + self.replica.options().hold;
-        let query = query::PolicyGet { tenancy: Tenancy::default(), id: management().id };
-        let is_there = || self.replica.store().query(&query).is_some();
-        while !is_there() {
+        let deadline = rt::now() + self.replica.options().rpc_hold_timeout;
+        let query = query::PolicyGet { tenancy: Tenancy::default(), id: management_link().id };
+        let exists = || self.replica.store().query(&query).is_some();
+        while !exists() {
             if !matches!(rt::timeout_at(deadline, changes.next()).await, Ok(Some(_))) {
                 let text = "the built-in policies are not written yet; try again";
                 return Err(RpcError::Unavailable(text.to_owned()));
@@ -291,7 +292,7 @@ fn take_reset(path: PathBuf, last: u64) -> Result<Option<u64>, RpcError> {
 }
 
 /// Returns a link to the `global-management` policy.
-pub(super) fn management() -> Link {
+pub(super) fn management_link() -> Link {
     let [policy, _] = model::acl::builtin_policies();
     Link { id: policy.id, name: "".into() }
 }
@@ -300,8 +301,8 @@ fn new_secret() -> Secret<String> {
     Secret::new(uuid::Uuid::new_v4().to_string())
 }
 
-fn no_token() -> RpcError {
-    RpcError::Rejected(Refusal::Acl(AclRefusal::NotFound))
+fn token_not_found() -> RpcError {
+    RpcError::Rejected(ApplyError::Acl(AclApplyError::NotFound))
 }
 
 #[cfg(test)]
@@ -315,9 +316,9 @@ mod tests {
         let path = directory.path().join(RESET_FILE);
         let take = || take_reset(path.clone(), 7).map_err(|error| error.to_string());
         assert_eq!(take(), Ok(None));
-        for (text, words) in [("6", "(specified 6, reset index: 7)"), ("x", "the number 7")] {
+        for (text, expected) in [("6", "(specified 6, reset index: 7)"), ("x", "the number 7")] {
             std::fs::write(&path, text).unwrap();
-            assert!(take().unwrap_err().contains(words));
+            assert!(take().unwrap_err().contains(expected));
             assert!(path.exists(), "an invalid file is left for the operator to fix");
         }
         std::fs::write(&path, "7\n").unwrap();

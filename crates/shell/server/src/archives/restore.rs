@@ -5,7 +5,7 @@
 use std::{sync::Arc, time::Duration};
 
 use model::{
-    Scope, Secret, Str, Timestamp, agent::RowId, catalog::CONSUL, tenancy::ALL_NAMESPACES,
+    Scope, Secret, Str, Timestamp, agent::ScopedId, catalog::CONSUL, tenancy::ALL_NAMESPACES,
 };
 use raft::rt::{self, channel::Mutex};
 use serde_bytes::ByteBuf;
@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// Size of each part written to the log, in bytes. Equal to the maximum size of a KV value.
-const PART: usize = 512 << 10;
+const PART_BYTES: usize = 512 << 10;
 
 /// The options of a restore.
 #[derive(Clone, Debug)]
@@ -26,26 +26,26 @@ pub struct RestoreArchive {
     /// Grace period before nodes whose agents do not rejoin are removed.
     node_grace: Duration,
     /// Namespaces and IDs of the local agent's services.
-    own_services: Vec<(Str, Str)>,
+    local_services: Vec<(Str, Str)>,
 }
 
 impl Default for RestoreArchive {
     fn default() -> Self {
-        Self { node_grace: Duration::from_millis(NODE_GRACE), own_services: Vec::new() }
+        Self { node_grace: Duration::from_millis(NODE_GRACE), local_services: Vec::new() }
     }
 }
 
 impl RestoreArchive {
     /// Sets the services registered with the local agent.
     #[must_use]
-    pub fn beside(self, services: impl IntoIterator<Item = RowId>) -> Self {
-        let services = services.into_iter().map(|RowId { namespace, id }| (namespace, id));
-        Self { own_services: services.collect(), ..self }
+    pub fn with_local_services(self, services: impl IntoIterator<Item = ScopedId>) -> Self {
+        let services = services.into_iter().map(|ScopedId { namespace, id }| (namespace, id));
+        Self { local_services: services.collect(), ..self }
     }
 
     /// Sets the grace period for nodes whose agents do not rejoin.
     #[must_use]
-    pub fn keeping_nodes_for(self, node_grace: Duration) -> Self {
+    pub fn with_node_grace(self, node_grace: Duration) -> Self {
         Self { node_grace, ..self }
     }
 }
@@ -80,46 +80,50 @@ impl SnapshotRestorer {
     pub(crate) async fn restore_archive(
         self: Arc<Self>,
         upload: ArchiveUpload,
-        wanted: RestoreArchive,
+        params: RestoreArchive,
     ) -> Result<Vec<String>, RpcError> {
-        let (spool, under_way) = (upload.spool, upload.lock);
-        let own = self.membership.own_registration();
-        let node_grace = u64::try_from(wanted.node_grace.as_millis()).unwrap_or(u64::MAX);
+        let (spool, restore_lock) = (upload.spool, upload.lock);
+        let registration = self.membership.local_registration();
+        let node_grace = u64::try_from(params.node_grace.as_millis()).unwrap_or(u64::MAX);
         let now = rt::unix_millis();
         let until = now.saturating_add(node_grace);
         // The decoded store is dropped in this closure, before the state machine builds a second
         // copy.
         let prepared = rt::blocking(move || {
             let archive = Archive::open_for_restore(Box::new(spool))?;
-            let Restored { mut store, mut remarks } = archive.restored()?;
-            remarks.extend(state::chain_warnings(&store));
-            remarks.extend(check_ca(&mut store, Timestamp::from_millis(now)));
-            remarks.extend(about_former_servers(&state::restore::servers_other_than(
+            let Restored { mut store, mut warnings } = archive.restored()?;
+            warnings.extend(state::chain_warnings(&store));
+            warnings.extend(check_ca(&mut store, Timestamp::from_millis(now)));
+            warnings.extend(former_servers_warning(&state::restore::servers_other_than(
                 &store,
-                &own.node.node,
+                &registration.node.node,
             )));
-            remarks.extend(about_lost_services(&store, &own.node.node, &wanted.own_services));
-            let waiting = state::restore::replace_servers(&mut store, own);
-            remarks.extend(about_absent_agents(waiting, node_grace, until));
-            Ok::<_, ArchiveError>((pack_for_log(&store), remarks))
+            warnings.extend(lost_services_warning(
+                &store,
+                &registration.node.node,
+                &params.local_services,
+            ));
+            let waiting = state::restore::replace_servers(&mut store, registration);
+            warnings.extend(absent_agents_warning(waiting, node_grace, until));
+            Ok::<_, ArchiveError>((pack_for_log(&store), warnings))
         });
         let prepared = prepared.await.map_err(|error| RpcError::internal(&error))?;
-        let (packed, remarks) = prepared
+        let (packed, warnings) = prepared
             .map_err(|error| RpcError::InvalidRequest(format!("nothing was restored: {error}")))?;
         let packed = packed.map_err(|error| RpcError::internal(&error))?;
         let restore: Str = uuid::Uuid::new_v4().to_string().into();
         let restored = self.send_parts(&restore, packed, node_grace).await;
         if restored.is_err() {
-            self.forget_parts().await;
+            self.discard_parts().await;
         }
-        drop(under_way);
+        drop(restore_lock);
         restored?;
-        for remark in &remarks {
-            tracing::warn!("restored an archive: {remark}");
+        for warning in &warnings {
+            tracing::warn!("restored an archive: {warning}");
         }
         tracing::info!(index = self.replica.store().index(), "an archive was restored");
-        self.begin_anew().await;
-        Ok(remarks)
+        self.reinitialize().await;
+        Ok(warnings)
     }
 
     async fn send_parts(
@@ -129,7 +133,7 @@ impl SnapshotRestorer {
         node_grace: u64,
     ) -> Result<(), RpcError> {
         let mut parts = 0;
-        for bytes in packed.chunks(PART) {
+        for bytes in packed.chunks(PART_BYTES) {
             let bytes = Secret::new(ByteBuf::from(bytes));
             let part = Command::RestorePart { restore: restore.clone(), number: parts, bytes };
             self.replica.command(part).await?;
@@ -142,15 +146,15 @@ impl SnapshotRestorer {
     }
 
     /// Discards the parts left by a previous leader's interrupted restore.
-    pub(crate) async fn forget_broken_restore(&self) {
+    pub(crate) async fn clean_up_interrupted_restore(&self) {
         tokio::select! {
             // A new restore may already be running; let it finish first.
-            _under_way = self.restoring.lock() => self.forget_parts().await,
+            _restore_lock = self.restoring.lock() => self.discard_parts().await,
             () = self.tasks.stopping() => {}
         }
     }
 
-    async fn forget_parts(&self) {
+    async fn discard_parts(&self) {
         if !state::restore::is_being_restored(&self.replica.store()) {
             return;
         }
@@ -162,17 +166,15 @@ impl SnapshotRestorer {
 
     /// Reconciles this server with the restored data: rewrites the configured token, reissues the
     /// server certificate, and resets the peering streams, whose secrets were replaced.
-    async fn begin_anew(&self) {
+    async fn reinitialize(&self) {
         // The configured token comes first: it may be the operator's only way back in.
         if self.replica.options().acl.enabled
             && let Err(error) = write_builtin_acl(&self.replica).await
         {
             tracing::warn!(%error, "failed to write the built-in ACL objects after the restore; retrying");
         }
-        if !self.initial_state.settle().await {
-            tracing::warn!(
-                "failed to reinitialize this server after the restore; retrying"
-            );
+        if !self.initial_state.register_and_init_ca().await {
+            tracing::warn!("failed to reinitialize this server after the restore; retrying");
         }
         self.peerings.reset_streams();
     }
@@ -203,7 +205,7 @@ fn check_ca(store: &mut Store, now: Timestamp) -> Option<String> {
 }
 
 /// Returns the warning about the archive's servers, which this server replaces.
-fn about_former_servers(nodes: &[String]) -> Option<String> {
+fn former_servers_warning(nodes: &[String]) -> Option<String> {
     let names: Vec<String> = nodes.iter().map(|node| node.escape_default().to_string()).collect();
     (!names.is_empty()).then(|| {
         format!(
@@ -215,17 +217,21 @@ fn about_former_servers(nodes: &[String]) -> Option<String> {
 
 /// Returns the warning about restored services of this node that the local agent lacks and will
 /// therefore deregister.
-fn about_lost_services(store: &Store, node: &Str, known: &[(Str, Str)]) -> Option<String> {
+fn lost_services_warning(store: &Store, node: &Str, known: &[(Str, Str)]) -> Option<String> {
     let query = query::NodeServices {
         scope: Scope::default(),
         namespace: ALL_NAMESPACES.into(),
         node: node.clone(),
     };
     let (_, services) = store.query(&query)?;
-    let is_known = |id: &RowId| {
-        &*id.id == CONSUL || known.iter().any(|(place, own)| id.is_alike(&RowId::new(place, own)))
+    let is_known = |id: &ScopedId| {
+        &*id.id == CONSUL
+            || known.iter().any(|(namespace, service_id)| {
+                id.eq_ignore_case(&ScopedId::new(namespace, service_id))
+            })
     };
-    let lost = services.iter().filter(|service| !is_known(&RowId::of_service(service))).count();
+    let lost =
+        services.iter().filter(|service| !is_known(&ScopedId::from_service(service))).count();
     (lost > 0).then(|| {
         format!(
             "this server's node loses {lost} of its services, which its agent does not have: register them again, or bring the folders services and checks of the old data directory"
@@ -235,7 +241,7 @@ fn about_lost_services(store: &Store, node: &Str, known: &[(Str, Str)]) -> Optio
 
 /// Returns the warning about nodes of other agents. They are retained for `grace` milliseconds;
 /// `until` is the deadline in Unix milliseconds.
-fn about_absent_agents(nodes: usize, grace: u64, until: u64) -> Option<String> {
+fn absent_agents_warning(nodes: usize, grace: u64, until: u64) -> Option<String> {
     let nodes = match nodes {
         0 => return None,
         1 => "1 node of another agent".to_owned(),

@@ -2,7 +2,7 @@
 
 use model::{
     Tenancy, Timestamp,
-    acl::{Access::Write, Required, Resource, Right},
+    acl::{Access::Write, Permission, Required, Resource},
 };
 use pki::ServiceRequest;
 use serde::{Deserialize, Serialize};
@@ -42,8 +42,9 @@ impl SignLeaf {
                     partition: service.partition.clone(),
                     namespace: service.namespace.clone(),
                 };
-                let right = Right::to(Resource::Service, Write, &tenancy, &service.name);
-                Required::Any(vec![Required::Agency, right])
+                let permission =
+                    Permission::named(Resource::Service, Write, &tenancy, &service.name);
+                Required::Any(vec![Required::AgentOnly, permission])
             }
             // A malformed CSR is rejected when it is signed.
             Err(_) => Required::Nothing,

@@ -1,6 +1,6 @@
 //! CA configuration updates and root rotation.
 
-use model::connect::{CaSettings, CaState, KEPT_KEY};
+use model::connect::{CaSettings, CaState, KEY_PLACEHOLDER};
 use pki::NewRoot;
 use serde::{Deserialize, Serialize};
 
@@ -27,45 +27,54 @@ pub(super) fn with_advice(error: RpcError, roots: usize) -> RpcError {
 }
 
 /// Returns the CA with `request` applied; `None` if nothing would change.
-pub(super) fn changed(ca: &CaState, request: SetCa, now: u64) -> Result<Option<CaState>, RpcError> {
+pub(super) fn updated_ca(
+    ca: &CaState,
+    request: SetCa,
+    now: u64,
+) -> Result<Option<CaState>, RpcError> {
     let SetCa { settings, without_cross_signing, .. } = request;
-    let next = wanted_root(ca, &settings, now / 1_000)?;
-    if next.is_none() && says_the_same(ca, &settings) {
+    let next = requested_root(ca, &settings, now / 1_000)?;
+    if next.is_none() && has_same_settings(ca, &settings) {
         return Ok(None);
     }
-    let mut changed = CaState { config: settings.config, ..ca.clone() };
+    let mut updated = CaState { config: settings.config, ..ca.clone() };
     if let Some(next) = next {
-        replace_root(&mut changed, next, without_cross_signing, now)?;
+        replace_root(&mut updated, next, without_cross_signing, now)?;
     }
-    Ok(Some(changed))
+    Ok(Some(updated))
 }
 
 /// Returns `true` if the settings equal the CA's once defaults are applied.
-fn says_the_same(ca: &CaState, settings: &CaSettings) -> bool {
+fn has_same_settings(ca: &CaState, settings: &CaSettings) -> bool {
     let key = ca.active().map_or(("", 0), |root| (&*root.private_key_type, root.private_key_bits));
-    settings.in_force(key) == ca.settings().in_force(key)
+    settings.effective_config(key) == ca.settings().effective_config(key)
 }
 
 /// Creates the root that the settings require; `None` if the active root satisfies them.
-fn wanted_root(ca: &CaState, settings: &CaSettings, now: u64) -> Result<Option<NewRoot>, RpcError> {
+fn requested_root(
+    ca: &CaState,
+    settings: &CaSettings,
+    now: u64,
+) -> Result<Option<NewRoot>, RpcError> {
     let active = ca.active().ok_or_else(|| RpcError::Internal("no CA root is active".into()))?;
-    let had_own_key = ca.config.get("PrivateKey").is_some_and(|key| key == KEPT_KEY);
+    let has_custom_key = ca.config.get("PrivateKey").is_some_and(|key| key == KEY_PLACEHOLDER);
     let mut settings = settings.clone();
     match settings.private_key.take() {
         None => {
             let kind = (active.private_key_type.as_str(), active.private_key_bits);
-            if !had_own_key && kind == settings.key_kind.describe() {
+            if !has_custom_key && kind == settings.key_kind.describe() {
                 return Ok(None);
             }
         }
         Some(key) => {
-            let is_kept = key.expose() == KEPT_KEY;
-            if is_kept && !had_own_key {
-                let text =
-                    format!("PrivateKey is {KEPT_KEY:?}, but the CA has no key of yours to keep");
+            let reuses_key = key.expose() == KEY_PLACEHOLDER;
+            if reuses_key && !has_custom_key {
+                let text = format!(
+                    "PrivateKey is {KEY_PLACEHOLDER:?}, but the CA has no key of yours to keep"
+                );
                 return Err(RpcError::InvalidRequest(text));
             }
-            let key = if is_kept { ca.private_key.clone() } else { key };
+            let key = if reuses_key { ca.private_key.clone() } else { key };
             if settings.root_cert.is_none() && pki::is_key_of(&key, active) {
                 return Ok(None);
             }
@@ -84,7 +93,7 @@ fn replace_root(
     now: u64,
 ) -> Result<(), RpcError> {
     if let Some(active) = ca.active().filter(|_| !without_cross_signing) {
-        pki::vouch(active, &ca.private_key, &mut next.root, now / 1_000).map_err(|error| {
+        pki::attach_cross_signed(active, &ca.private_key, &mut next.root, now / 1_000).map_err(|error| {
             let text = format!("the old root cannot cross-sign the new one, and ForceWithoutCrossSigning is not set: {error}");
             RpcError::InvalidRequest(text)
         })?;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use model::{Caller, TxnError, TxnOperation, TxnResult, acl::Authorizer};
 use raft::rt;
-use state::{Accepted, Command, Refusal, Sight, Store, query::AclVisible};
+use state::{Accepted, ApplyError, Command, Store, TxnVisibility, query::AclVisible};
 
 use crate::{Consistency, Identity, RpcError, acl::AclResolver, replica::Replica};
 
@@ -15,47 +15,51 @@ pub struct Transacted {
     /// The rows that the caller may see.
     pub results: Vec<TxnResult>,
     /// Set if ACLs removed rows. Never set for anonymous callers.
-    pub is_cut: bool,
+    pub filtered_by_acls: bool,
 }
 
 impl Transacted {
-    fn seen(mut results: Vec<TxnResult>, is_cut: bool, identity: &Identity) -> Self {
-        let all = results.len();
-        results.retain(|row| identity.rights().is_none_or(|rights| row.is_visible_to(rights)));
-        let is_cut = is_cut || results.len() < all;
-        Self { is_cut: is_cut && identity.token().is_some(), results }
+    fn filtered(mut results: Vec<TxnResult>, filtered_by_acls: bool, identity: &Identity) -> Self {
+        let total = results.len();
+        results.retain(|row| {
+            identity.authorizer().is_none_or(|authorizer| row.is_visible_to(authorizer))
+        });
+        let filtered_by_acls = filtered_by_acls || results.len() < total;
+        Self { filtered_by_acls: filtered_by_acls && identity.token().is_some(), results }
     }
 }
 
 /// The operations to execute for a caller that cannot read every row. The others are withheld,
 /// because their failure would reveal whether a hidden row exists.
-struct Told {
+struct VisibleOperations {
     operations: Vec<TxnOperation>,
     /// Index of each operation in the original request.
-    places: Vec<u32>,
+    original_indexes: Vec<u32>,
     /// The errors of operations whose rows do not exist for the caller.
     absent: Vec<TxnError>,
 }
 
-impl Told {
-    fn of(all: Vec<TxnOperation>, store: &Store, identity: &Identity) -> Self {
-        let mut told = Self { operations: Vec::new(), places: Vec::new(), absent: Vec::new() };
-        for (place, operation) in (0..).zip(all) {
-            let sight = |rights: &Arc<Authorizer>| store.sight_of(&operation, rights);
-            match identity.rights().map_or(Sight::Clear, sight) {
-                Sight::Clear => {
-                    told.operations.push(operation);
-                    told.places.push(place);
+impl VisibleOperations {
+    fn new(all: Vec<TxnOperation>, store: &Store, identity: &Identity) -> Self {
+        let mut visible =
+            Self { operations: Vec::new(), original_indexes: Vec::new(), absent: Vec::new() };
+        for (position, operation) in (0..).zip(all) {
+            let visibility =
+                |authorizer: &Arc<Authorizer>| store.txn_visibility(&operation, authorizer);
+            match identity.authorizer().map_or(TxnVisibility::Visible, visibility) {
+                TxnVisibility::Visible => {
+                    visible.operations.push(operation);
+                    visible.original_indexes.push(position);
                 }
-                Sight::Absent => {
+                TxnVisibility::Absent => {
                     let errors = Store::default().read_txn(&[operation]).err().unwrap_or_default();
-                    let here = |error| TxnError { op_index: place, ..error };
-                    told.absent.extend(errors.into_iter().map(here));
+                    let at_position = |error| TxnError { op_index: position, ..error };
+                    visible.absent.extend(errors.into_iter().map(at_position));
                 }
-                Sight::Nothing => {}
+                TxnVisibility::Denied => {}
             }
         }
-        told
+        visible
     }
 }
 
@@ -69,27 +73,29 @@ pub(super) async fn execute(
 ) -> Result<Result<Transacted, Vec<TxnError>>, RpcError> {
     let (count, writes) = (operations.len(), operations.iter().any(TxnOperation::is_write));
     if writes || consistency != Consistency::Stale {
-        replica.ready_soon().await?;
+        replica.wait_ready().await?;
     }
     let identity = acl.resolve(caller)?;
     let store = replica.store();
     let forbidden: Vec<TxnError> = operations
         .iter()
         .enumerate()
-        .filter_map(|(place, operation)| {
-            let refusal = identity.permit(caller, &store.required_for(operation)).err()?;
-            Some(TxnError::new(place, refusal))
+        .filter_map(|(position, operation)| {
+            let error = identity.permit(caller, &store.required_for(operation)).err()?;
+            Some(TxnError::new(position, error))
         })
         .collect();
     if !forbidden.is_empty() {
         return Ok(Err(forbidden));
     }
-    let Told { operations, places, absent } = Told::of(operations, &store, &identity);
-    let is_cut = places.len() + absent.len() < count;
+    let VisibleOperations { operations, original_indexes, absent } =
+        VisibleOperations::new(operations, &store, &identity);
+    let filtered_by_acls = original_indexes.len() + absent.len() < count;
     let renumbered = |mut errors: Vec<TxnError>| {
         for error in &mut errors {
-            let place = usize::try_from(error.op_index).ok().and_then(|at| places.get(at));
-            error.op_index = place.copied().unwrap_or(error.op_index);
+            let position =
+                usize::try_from(error.op_index).ok().and_then(|index| original_indexes.get(index));
+            error.op_index = position.copied().unwrap_or(error.op_index);
         }
         errors
     };
@@ -102,12 +108,14 @@ pub(super) async fn execute(
     }
     if !writes {
         let read = store.read_txn(&operations).map_err(renumbered);
-        return Ok(read.map(|rows| Transacted::seen(rows, is_cut, &identity)));
+        return Ok(read.map(|rows| Transacted::filtered(rows, filtered_by_acls, &identity)));
     }
     match replica.commit(rt::request_id(), Command::Txn(operations)).await {
-        Ok(Accepted::Results(results)) => Ok(Ok(Transacted::seen(results, is_cut, &identity))),
+        Ok(Accepted::Results(results)) => {
+            Ok(Ok(Transacted::filtered(results, filtered_by_acls, &identity)))
+        }
         Ok(_) => Err(RpcError::Internal("the transaction has no results; please report it".into())),
-        Err(RpcError::Rejected(Refusal::Txn(errors))) => Ok(Err(renumbered(errors))),
+        Err(RpcError::Rejected(ApplyError::Txn(errors))) => Ok(Err(renumbered(errors))),
         Err(error) => Err(error),
     }
 }

@@ -9,7 +9,7 @@ use tokio::net::TcpStream;
 pub(super) type ChooseProxy<'p> = &'p (dyn Fn(&Uri) -> Option<Intercept> + Sync);
 
 /// Returns the proxy that the environment configures for `uri`.
-pub(super) fn of_environment(uri: &Uri) -> Option<Intercept> {
+pub(super) fn from_environment(uri: &Uri) -> Option<Intercept> {
     proxy::for_target(uri, proxy::from_env())
 }
 

@@ -3,7 +3,7 @@
 use http::header::LOCATION;
 use url::Url;
 
-use super::{Fetched, shown_url};
+use super::{FetchResponse, redacted_url};
 
 /// The target of a redirect.
 #[derive(Debug, PartialEq, Eq)]
@@ -14,7 +14,7 @@ pub(super) struct Redirect {
 }
 
 /// Returns the `Location` header if the response is a redirect.
-pub(super) fn location(response: &Fetched) -> Option<&str> {
+pub(super) fn location(response: &FetchResponse) -> Option<&str> {
     let is_redirect = matches!(response.status.as_u16(), 301 | 302 | 303 | 307 | 308);
     response.headers.get(LOCATION).filter(|_| is_redirect)?.to_str().ok()
 }
@@ -30,7 +30,7 @@ pub(super) fn resolve(from: &str, location: &str) -> Result<Redirect, String> {
     if !matches!((from.scheme(), to.scheme()), (_, "https") | ("http", "http")) {
         return Err(format!(
             "refusing the redirect to {}: it is not HTTPS",
-            shown_url(to.as_str())
+            redacted_url(to.as_str())
         ));
     }
     Ok(Redirect { is_same_origin: from.origin() == to.origin(), url: to.into() })

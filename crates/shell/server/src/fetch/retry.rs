@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use http::{StatusCode, header::RETRY_AFTER};
 
-use super::Fetched;
+use super::FetchResponse;
 
 /// Maximum number of retries of one request.
 const MAX_RETRIES: u32 = 10;
@@ -20,7 +20,7 @@ pub(crate) enum Retry {
     /// Up to this many times, after a transient status or no response.
     Times(u32),
     /// After a transient status with `Retry-After`, as Kubernetes clients do.
-    WhenAsked,
+    OnRetryAfter,
 }
 
 impl Retry {
@@ -29,7 +29,7 @@ impl Retry {
         self,
         retries: u32,
         elapsed: Duration,
-        response: Option<&Fetched>,
+        response: Option<&FetchResponse>,
     ) -> Option<Duration> {
         let is_transient = response.map(|response| response.status).is_none_or(|status| {
             status == StatusCode::TOO_MANY_REQUESTS
@@ -38,19 +38,19 @@ impl Retry {
         if !is_transient || retries >= MAX_RETRIES {
             return None;
         }
-        let asked = response.and_then(retry_after);
+        let requested_delay = response.and_then(retry_after);
         let delay = match self {
             Self::Times(limit) if retries < limit => {
-                asked.unwrap_or_else(|| FIRST_DELAY * 2_u32.pow(retries))
+                requested_delay.unwrap_or_else(|| FIRST_DELAY * 2_u32.pow(retries))
             }
-            Self::WhenAsked => asked?,
+            Self::OnRetryAfter => requested_delay?,
             Self::Times(_) | Self::Never => return None,
         };
         (elapsed.saturating_add(delay) <= MAX_ELAPSED).then_some(delay)
     }
 }
 
-fn retry_after(response: &Fetched) -> Option<Duration> {
+fn retry_after(response: &FetchResponse) -> Option<Duration> {
     let seconds = response.headers.get(RETRY_AFTER)?.to_str().ok()?.trim().parse().ok()?;
     Some(Duration::from_secs(seconds))
 }

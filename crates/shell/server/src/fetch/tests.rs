@@ -121,16 +121,16 @@ fn retries_are_bounded_in_number_and_time() {
         let header =
             after.map(|after| (http::header::RETRY_AFTER, HeaderValue::from_static(after)));
         let (status, headers) = (status.try_into().unwrap(), header.into_iter().collect());
-        let response = Fetched { status, headers, body: Bytes::new() };
+        let response = FetchResponse { status, headers, body: Bytes::new() };
         retry.delay(retries, Duration::ZERO, Some(&response)).map(|delay| delay.as_millis())
     };
     let backoff = [0, 1, 2].map(|retries| delay(Retry::Times(2), retries, 503, None));
     assert_eq!(backoff, [Some(500), Some(1_000), None]);
     assert_eq!(delay(Retry::Times(2), 0, 403, None), None);
     assert_eq!(delay(Retry::Never, 0, 503, Some("1")), None);
-    assert_eq!(delay(Retry::WhenAsked, 0, 429, Some("2")), Some(2_000));
-    assert_eq!(delay(Retry::WhenAsked, 0, 429, None), None);
-    assert_eq!(delay(Retry::WhenAsked, 0, 429, Some("31")), None);
+    assert_eq!(delay(Retry::OnRetryAfter, 0, 429, Some("2")), Some(2_000));
+    assert_eq!(delay(Retry::OnRetryAfter, 0, 429, None), None);
+    assert_eq!(delay(Retry::OnRetryAfter, 0, 429, Some("31")), None);
     assert_eq!(delay(Retry::Times(u32::MAX), 10, 503, Some("0")), None);
     assert!(Retry::Times(1).delay(0, Duration::ZERO, None).is_some());
     assert!(Retry::Times(1).delay(0, Duration::from_secs(30), None).is_none());

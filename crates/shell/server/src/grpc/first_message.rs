@@ -15,33 +15,33 @@ use tonic::{Status, body::Body, codegen::http::Request};
 const MAX_BYTES: u32 = 64 << 10;
 
 /// Size of the gRPC message prefix: a compression flag and a four-byte length.
-const HEAD: usize = 5;
+const HEADER_BYTES: usize = 5;
 
 /// A request body with a size limit on its first message. Later messages have the service's limit.
-struct Bounded {
+struct LimitedBody {
     body: Body,
-    head: [u8; HEAD],
+    header: [u8; HEADER_BYTES],
     /// Number of prefix bytes received so far.
-    seen: usize,
+    header_len: usize,
 }
 
 /// Applies the size limit to the first message of a call.
-pub(super) fn bound(request: Request<Body>) -> Request<Body> {
-    request.map(|body| Body::new(Bounded { body, head: [0; HEAD], seen: 0 }))
+pub(super) fn limit(request: Request<Body>) -> Request<Body> {
+    request.map(|body| Body::new(LimitedBody { body, header: [0; HEADER_BYTES], header_len: 0 }))
 }
 
-impl Bounded {
-    fn look(&mut self, data: &[u8]) -> Result<(), Status> {
-        if self.seen == HEAD {
+impl LimitedBody {
+    fn check_header(&mut self, data: &[u8]) -> Result<(), Status> {
+        if self.header_len == HEADER_BYTES {
             return Ok(());
         }
-        for (place, byte) in self.head[self.seen..].iter_mut().zip(data) {
-            *place = *byte;
-            self.seen += 1;
+        for (slot, byte) in self.header[self.header_len..].iter_mut().zip(data) {
+            *slot = *byte;
+            self.header_len += 1;
         }
-        let [_, length @ ..] = self.head;
+        let [_, length @ ..] = self.header;
         let length = u32::from_be_bytes(length);
-        if self.seen == HEAD && length > MAX_BYTES {
+        if self.header_len == HEADER_BYTES && length > MAX_BYTES {
             return Err(Status::out_of_range(format!(
                 "the first message has {length} bytes, at most {MAX_BYTES} are possible"
             )));
@@ -50,7 +50,7 @@ impl Bounded {
     }
 }
 
-impl HttpBody for Bounded {
+impl HttpBody for LimitedBody {
     type Data = Bytes;
     type Error = Status;
 
@@ -62,7 +62,7 @@ impl HttpBody for Bounded {
         if let Some(Ok(frame)) = &frame
             && let Some(data) = frame.data_ref()
         {
-            self.look(data)?;
+            self.check_header(data)?;
         }
         Poll::Ready(frame)
     }

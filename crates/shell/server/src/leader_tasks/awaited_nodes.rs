@@ -9,12 +9,12 @@ use state::{Accepted, Command, TableId};
 use crate::{RpcError, replica::Replica, tasks::Term};
 
 /// Minimum interval between checks. Prevents a busy loop if this clock lags the store's.
-const PACE: Duration = Duration::from_secs(1);
+const MIN_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum interval between checks, in milliseconds, in case the machine is suspended.
-const LONGEST: u64 = 3_600_000;
+const MAX_CHECK_INTERVAL_MS: u64 = 3_600_000;
 
 /// Maximum number of node names in one log line.
-const NAMED: usize = 20;
+const MAX_LOGGED_NODES: usize = 20;
 
 /// Runs until this server loses leadership.
 pub(super) async fn expire_awaited_nodes(replica: &Replica, term: &Term) {
@@ -24,15 +24,17 @@ pub(super) async fn expire_awaited_nodes(replica: &Replica, term: &Term) {
         if let Err(error) = &expired {
             tracing::warn!(%error, "failed to remove restored nodes whose agents did not join; retrying");
         }
-        if !term.sleep(PACE).await {
+        if !term.sleep(MIN_CHECK_INTERVAL).await {
             return;
         }
-        let end = state::awaited_nodes::next_node_end(&replica.store()).unwrap_or(u64::MAX);
-        let left = end.saturating_sub(replica.consensus().log_time()).min(LONGEST);
-        let next = rt::now() + Duration::from_millis(left);
+        let deadline =
+            state::awaited_nodes::next_node_deadline(&replica.store()).unwrap_or(u64::MAX);
+        let remaining =
+            deadline.saturating_sub(replica.consensus().log_time()).min(MAX_CHECK_INTERVAL_MS);
+        let next = rt::now() + Duration::from_millis(remaining);
         tokio::select! {
-            goes_on = term.next_change(&mut changes, expired.is_err()) => {
-                if !goes_on {
+            is_leader = term.next_change(&mut changes, expired.is_err()) => {
+                if !is_leader {
                     return;
                 }
             }
@@ -49,16 +51,16 @@ async fn remove_overdue_nodes(replica: &Replica) -> Result<(), RpcError> {
     }
     tracing::warn!(
         "the agents of {} did not join in time after the restore: removed with their services and sessions",
-        listed(&overdue)
+        format_node_names(&overdue)
     );
     while replica.command(Command::NodesExpire).await? == Accepted::Bool(true) {}
     Ok(())
 }
 
 /// Formats node names for a log line, truncating a long list.
-fn listed(nodes: &[Str]) -> String {
-    let names: Vec<&str> = nodes.iter().take(NAMED).map(|name| &**name).collect();
-    match nodes.len().saturating_sub(NAMED) {
+fn format_node_names(nodes: &[Str]) -> String {
+    let names: Vec<&str> = nodes.iter().take(MAX_LOGGED_NODES).map(|name| &**name).collect();
+    match nodes.len().saturating_sub(MAX_LOGGED_NODES) {
         0 => names.join(", "),
         others => format!("{} and {others} more nodes", names.join(", ")),
     }
@@ -71,7 +73,7 @@ mod tests {
     #[test]
     fn truncates_long_node_list() {
         let nodes: Vec<Str> = (1..=23).map(|number| format!("n{number}").into()).collect();
-        assert_eq!(listed(&nodes[..2]), "n1, n2");
-        assert!(listed(&nodes).ends_with("n19, n20 and 3 more nodes"));
+        assert_eq!(format_node_names(&nodes[..2]), "n1, n2");
+        assert!(format_node_names(&nodes).ends_with("n19, n20 and 3 more nodes"));
     }
 }

@@ -6,11 +6,11 @@ use state::{Accepted, Command, TableId};
 use crate::{RpcError, replica::Replica, tasks::Term};
 
 /// Tables whose changes wake this task. A partition can be removed only after its last peering.
-const CONCERNED: [TableId; 3] = [TableId::Partitions, TableId::Namespaces, TableId::Peerings];
+const WATCHED_TABLES: [TableId; 3] = [TableId::Partitions, TableId::Namespaces, TableId::Peerings];
 
 /// Runs until this server loses leadership.
 pub(super) async fn empty_deleted_tenancies(replica: &Replica, term: &Term) {
-    let mut changes = replica.consensus().subscribe_to(&CONCERNED);
+    let mut changes = replica.consensus().subscribe_to(&WATCHED_TABLES);
     loop {
         let emptied = empty_marked(replica).await;
         if let Err(error) = &emptied {

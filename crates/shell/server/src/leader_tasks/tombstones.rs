@@ -8,32 +8,32 @@ use state::Command;
 use crate::{replica::Replica, tasks::Term};
 
 /// Interval between checks of the tombstone count.
-const LOOK: Duration = Duration::from_secs(30);
+const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// Number of checks between reaping passes (five minutes).
-const LOOKS: usize = 10;
+const CHECKS_PER_PASS: usize = 10;
 /// Number of passes that a tombstone survives. That makes 15 minutes, longer than the longest
 /// blocking query (`max_query_time`, 10 minutes).
-const KEPT_PASSES: usize = 3;
+const RETAINED_PASSES: usize = 3;
 /// Tombstone count above which all are reaped at once, because every range read scans its
 /// tombstones. This spuriously wakes readers blocked below the new floor.
-const MANY: usize = 50_000;
+const MAX_TOMBSTONES: usize = 50_000;
 
 /// Runs until this server loses leadership.
 pub(super) async fn reap_tombstones(replica: &Replica, term: &Term) {
     let mut indexes = VecDeque::from([replica.store().index()]);
-    let mut looks: usize = 0;
-    while term.sleep(LOOK).await {
-        looks += 1;
+    let mut checks: usize = 0;
+    while term.sleep(CHECK_INTERVAL).await {
+        checks += 1;
         let store = replica.store();
-        if state::tombstones::count(&store) > MANY {
+        if state::tombstones::count(&store) > MAX_TOMBSTONES {
             reap_tombstones_up_to(replica, store.index()).await;
             continue;
         }
-        if !looks.is_multiple_of(LOOKS) {
+        if !checks.is_multiple_of(CHECKS_PER_PASS) {
             continue;
         }
         indexes.push_back(store.index());
-        if indexes.len() > KEPT_PASSES
+        if indexes.len() > RETAINED_PASSES
             && let Some(index) = indexes.pop_front()
             && state::tombstones::has_tombstones_up_to(&store, index)
         {

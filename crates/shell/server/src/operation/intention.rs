@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use model::{
     ConfigEntry, Tenancy,
-    acl::{Access::Write, Required, Resource, Right},
+    acl::{Access::Write, Permission, Required, Resource},
     config_entry::{EntryKind, ServiceIntentions},
-    intention::{IntentionChange, IntentionRefusal, Service},
+    intention::{IntentionChange, IntentionError, Service},
 };
 use serde::{Deserialize, Serialize};
 use state::{Command, RequestId, Store, query};
@@ -14,7 +14,7 @@ use state::{Command, RequestId, Store, query};
 use crate::{RpcError, replica::Replica};
 
 /// Maximum number of check-and-set attempts under concurrent writes.
-const ATTEMPTS: u32 = 16;
+const MAX_ATTEMPTS: u32 = 16;
 
 /// A change of one intention.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -26,7 +26,7 @@ impl ChangeIntention {
     pub(super) fn requires(&self, store: &Store) -> Required {
         match destination(&self.0, store) {
             Ok(Service { name, tenancy }) => {
-                Right::to(Resource::Intention, Write, &tenancy, &name).quietly()
+                Permission::named(Resource::Intention, Write, &tenancy, &name).concealed()
             }
             Err(_) => Required::Nothing,
         }
@@ -37,21 +37,21 @@ impl ChangeIntention {
 pub(super) async fn change_intention(
     replica: &Replica,
     request: RequestId,
-    wanted: ChangeIntention,
+    params: ChangeIntention,
 ) -> Result<(), RpcError> {
-    let ChangeIntention(change) = wanted;
-    replica.ready_soon().await?;
-    let failed = |refusal| RpcError::InvalidRequest(format!("{refusal}"));
-    for attempt in 0..ATTEMPTS {
+    let ChangeIntention(change) = params;
+    replica.wait_ready().await?;
+    let failed = |error| RpcError::InvalidRequest(format!("{error}"));
+    for attempt in 0..MAX_ATTEMPTS {
         // Each attempt may commit a different command, so each needs its own request ID.
         let RequestId(high, low) = request;
         let id = RequestId(high, low.wrapping_add(u64::from(attempt)));
-        if replica.has_done(id)? {
+        if replica.is_applied(id)? {
             return Ok(());
         }
         let store = replica.store();
         let destination = destination(&change, &store).map_err(failed)?;
-        let old = entry_of(&store, &destination);
+        let old = intentions_entry(&store, &destination);
         let old = old.as_deref().and_then(ServiceIntentions::of);
         let Some(new) = change.apply(old, replica.now()).map_err(failed)? else { return Ok(()) };
         let cas = Some(old.map_or(0, |old| old.modify_index));
@@ -69,15 +69,17 @@ pub(super) async fn change_intention(
             return Ok(());
         }
     }
-    Err(RpcError::Conflict("these intentions are being modified concurrently; try again".to_owned()))
+    Err(RpcError::Conflict(
+        "these intentions are being modified concurrently; try again".to_owned(),
+    ))
 }
 
 /// Returns the destination service of the change, looking it up if the intention is identified by
 /// UUID.
-fn destination(change: &IntentionChange, store: &Store) -> Result<Service, IntentionRefusal> {
+fn destination(change: &IntentionChange, store: &Store) -> Result<Service, IntentionError> {
     let entries = match change.partition() {
         Some(partition) => {
-            let tenancy = Tenancy::everywhere(partition);
+            let tenancy = Tenancy::all_namespaces(partition);
             let kind = ServiceIntentions::KIND.into();
             store.query(&query::ConfigEntryList { tenancy, kind })
         }
@@ -86,7 +88,7 @@ fn destination(change: &IntentionChange, store: &Store) -> Result<Service, Inten
     change.destination(entries.iter().map(|entry| &**entry))
 }
 
-fn entry_of(store: &Store, destination: &Service) -> Option<Arc<ConfigEntry>> {
+fn intentions_entry(store: &Store, destination: &Service) -> Option<Arc<ConfigEntry>> {
     let Service { name, tenancy } = destination.clone();
     store.query(&query::ConfigEntryGet { tenancy, kind: ServiceIntentions::KIND.into(), name })
 }

@@ -7,7 +7,7 @@ use state::{Command, RequestId, Store};
 
 use crate::{
     RpcError,
-    replica::{Replica, uuid_of},
+    replica::{Replica, uuid_from_request},
 };
 
 /// A request to write a prepared query. An empty ID creates a new one.
@@ -29,13 +29,13 @@ pub(super) async fn set_prepared_query(
     request: RequestId,
     SetPreparedQuery(mut query): SetPreparedQuery,
 ) -> Result<Str, RpcError> {
-    replica.ready_soon().await?;
+    replica.wait_ready().await?;
     let create = query.id.is_empty();
     if create {
-        query.id = uuid_of(request);
+        query.id = uuid_from_request(request);
     } else if !replica.store().has_prepared_query(&query.partition, &query.id) {
         // An unknown ID takes precedence over validation errors.
-        return Err(state::Refusal::UnknownPreparedQuery(query.id).into());
+        return Err(state::ApplyError::UnknownPreparedQuery(query.id).into());
     }
     let invalid = |error| RpcError::InvalidRequest(format!("Invalid prepared query: {error}"));
     query.validate().map_err(invalid)?;

@@ -24,9 +24,9 @@ pub struct TransferLeadership {
 
 pub(super) fn remove_server(
     servers: &[ServerStatus],
-    wanted: &RemoveServer,
+    params: &RemoveServer,
 ) -> Result<(), RpcError> {
-    let (is_known, missing) = match wanted {
+    let (is_known, missing) = match params {
         RemoveServer::ById(id) => {
             (servers.iter().any(|server| server.id == *id), format!("id {:?}", &**id))
         }
@@ -42,12 +42,12 @@ pub(super) fn remove_server(
 }
 
 pub(super) fn transfer_leadership(
-    own_id: &Str,
-    wanted: &TransferLeadership,
+    local_id: &Str,
+    params: &TransferLeadership,
 ) -> Result<(), RpcError> {
-    Err(RpcError::InvalidRequest(match &wanted.to {
+    Err(RpcError::InvalidRequest(match &params.to {
         None => "cannot find peer: this is the only server".to_owned(),
-        Some(id) if id == own_id => "cannot transfer leadership to itself".to_owned(),
+        Some(id) if id == local_id => "cannot transfer leadership to itself".to_owned(),
         Some(id) => format!("Could not find address for server id {id}"),
     }))
 }

@@ -34,7 +34,7 @@ async fn server() -> Server {
         cluster_id: None,
         ca: CaSettings::default(),
         autopilot: Default::default(),
-        hold: Duration::from_secs(30),
+        rpc_hold_timeout: Duration::from_secs(30),
         acl: model::acl::AclSettings::default(),
         peering: PeeringSwitch::On,
         connect: true,
@@ -51,14 +51,14 @@ async fn server() -> Server {
 }
 
 async fn token(server: &Server, request: RequestId) -> String {
-    let wanted = GenerateToken {
+    let params = GenerateToken {
         peer_name: "east".into(),
         partition: default_name(),
         meta: BTreeMap::new(),
         server_external_addresses: vec!["10.0.0.1:8503".to_owned()],
     };
     let outcome =
-        server.cluster().backend().operations.operate(request, wanted.into()).await.unwrap();
+        server.cluster().backend().operations.operate(request, params.into()).await.unwrap();
     GenerateToken::outcome(outcome).unwrap().token.expose().clone()
 }
 
@@ -66,11 +66,11 @@ async fn token(server: &Server, request: RequestId) -> String {
 async fn repeated_request_returns_same_peering_token() {
     let server = server().await;
     let (first, second) = (rt::request_id(), rt::request_id());
-    let made = token(&server, first).await;
-    assert_eq!(token(&server, first).await, made);
+    let original = token(&server, first).await;
+    assert_eq!(token(&server, first).await, original);
     let secret = |text: &str| PeeringToken::decode(text).unwrap().establishment_secret;
     let newer = token(&server, second).await;
-    assert!(!secret(&newer).matches(&secret(&made)), "another request makes another token");
+    assert!(!secret(&newer).matches(&secret(&original)), "another request makes another token");
     server.shutdown().await;
 }
 
@@ -84,15 +84,15 @@ async fn repeated_intention_create_is_idempotent() {
     };
     let mut source = entry.sources[0].clone();
     source.legacy_id = "b40faaf3-34aa-349f-3cf2-f5d720240662".into();
-    let change = IntentionChange::Create { destination: Service::plain("db"), source };
-    let wanted = ChangeIntention(change);
+    let change = IntentionChange::Create { destination: Service::in_default_tenancy("db"), source };
+    let params = ChangeIntention(change);
     let request = rt::request_id();
     for _ in 0..2 {
         server
             .cluster()
             .backend()
             .operations
-            .operate(request, wanted.clone().into())
+            .operate(request, params.clone().into())
             .await
             .unwrap();
     }
@@ -102,16 +102,16 @@ async fn repeated_intention_create_is_idempotent() {
 /// Secrets are serialized for forwarding, but redacted in `Debug` output.
 #[test]
 fn serializes_secret_but_redacts_debug_output() {
-    let wanted = Operation::from(Establish {
+    let params = Operation::from(Establish {
         peer_name: "east".into(),
         partition: default_name(),
         peering_token: Secret::new("hunter2".to_owned()),
         meta: BTreeMap::new(),
     });
-    let bytes = rmp_serde::to_vec_named(&wanted).unwrap();
-    let Operation::Establish(arrived) = rmp_serde::from_slice(&bytes).unwrap() else {
+    let bytes = rmp_serde::to_vec_named(&params).unwrap();
+    let Operation::Establish(decoded) = rmp_serde::from_slice(&bytes).unwrap() else {
         panic!("another operation");
     };
-    assert_eq!(arrived.peering_token.expose(), "hunter2");
-    assert!(!format!("{wanted:?}").contains("hunter2"));
+    assert_eq!(decoded.peering_token.expose(), "hunter2");
+    assert!(!format!("{params:?}").contains("hunter2"));
 }

@@ -10,7 +10,7 @@ use model::{
 };
 use peering::{Link, LinkOptions, Role};
 use raft::rt::{self, channel::mpsc};
-use state::{Command, Refusal};
+use state::{ApplyError, Command};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 use uuid::Uuid;
@@ -27,10 +27,10 @@ use super::{
 use crate::RpcError;
 
 /// Timeout for the first message of a stream.
-const OPEN_WITHIN: Duration = Duration::from_secs(10);
+const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Delay before rejecting an Open, because Consul dialers may retry without backoff
 /// (`peering/T-19`).
-const TARPIT: Duration = Duration::from_millis(250);
+const REJECT_DELAY: Duration = Duration::from_millis(250);
 
 type Frames = Pin<Box<dyn Stream<Item = Result<ReplicationMessage, Status>> + Send>>;
 
@@ -55,7 +55,7 @@ impl PeerStreamService for PeerStreamHandler {
         let ExchangeSecretRequest { peer_id, establishment_secret } = request.into_inner();
         self.require_peering()?;
         let presented = Secret::new(establishment_secret);
-        self.refuse_stranger(&peer_id, &presented).await?;
+        self.verify_establishment_secret(&peer_id, &presented).await?;
         let pending = Secret::new(Uuid::new_v4().to_string());
         let command = Command::PeeringExchange {
             id: peer_id.into(),
@@ -66,7 +66,7 @@ impl PeerStreamService for PeerStreamHandler {
             Ok(_) => Ok(Response::new(ExchangeSecretResponse {
                 stream_secret: pending.expose().clone(),
             })),
-            Err(RpcError::Rejected(Refusal::EstablishmentSecret)) => {
+            Err(RpcError::Rejected(ApplyError::EstablishmentSecret)) => {
                 Err(Status::permission_denied("invalid peering establishment secret"))
             }
             Err(error) => {
@@ -79,18 +79,18 @@ impl PeerStreamService for PeerStreamHandler {
         &self,
         request: Request<Streaming<ReplicationMessage>>,
     ) -> Result<Response<Frames>, Status> {
-        let answered = async {
+        let accepting = async {
             match self.accept(request.into_inner()).await {
                 Ok(frames) => Ok(Response::new(frames)),
                 Err(status) => {
-                    rt::sleep(TARPIT).await;
+                    rt::sleep(REJECT_DELAY).await;
                     Err(status)
                 }
             }
         };
         // An idle client must not delay shutdown.
         tokio::select! {
-            answer = answered => answer,
+            response = accepting => response,
             () = self.peerings.tasks.stopping() => Err(Status::unavailable("this server is stopping")),
         }
     }
@@ -99,8 +99,12 @@ impl PeerStreamService for PeerStreamHandler {
 impl PeerStreamHandler {
     /// Rejects an unknown establishment secret before anything is written to the log, after a delay
     /// that slows guessing.
-    async fn refuse_stranger(&self, id: &str, presented: &Secret<String>) -> Result<(), Status> {
-        let ready = self.peerings.replica.ready_soon().await;
+    async fn verify_establishment_secret(
+        &self,
+        id: &str,
+        presented: &Secret<String>,
+    ) -> Result<(), Status> {
+        let ready = self.peerings.replica.wait_ready().await;
         ready
             .map_err(|error| Status::internal(format!("failed to read peering secret: {error}")))?;
         let secrets = self.peerings.replica.store().peering_secrets(id);
@@ -109,7 +113,7 @@ impl PeerStreamHandler {
         {
             return Ok(());
         }
-        rt::sleep(TARPIT).await;
+        rt::sleep(REJECT_DELAY).await;
         Err(match Uuid::parse_str(id) {
             Ok(_) => Status::permission_denied("invalid peering establishment secret"),
             Err(_) => Status::internal("failed to read peering secret: the PeerID is no UUID"),
@@ -130,15 +134,15 @@ impl PeerStreamHandler {
             ));
         }
         let open = first_message(&mut inbound).await?;
-        if self.is_over(&open.peer_id) {
-            rt::sleep(TARPIT).await;
-            return Ok(goodbye(&open.peer_id));
+        if self.is_deleted(&open.peer_id) {
+            rt::sleep(REJECT_DELAY).await;
+            return Ok(terminated_stream(&open.peer_id));
         }
-        let row = self.peering_of(&open)?;
-        if let Err(refused) = self.authorise(&row, &open).await {
+        let row = self.find_peering(&open)?;
+        if let Err(rejection) = self.authorise(&row, &open).await {
             // Deletion also removes the secrets. The dialer must be notified of it, or it would
             // retry forever.
-            return self.farewell(&row.peering.id).ok_or(refused);
+            return self.terminate_if_deleted(&row.peering.id).ok_or(rejection);
         }
         if row.is_dialer() {
             return Err(Status::invalid_argument(
@@ -153,7 +157,7 @@ impl PeerStreamHandler {
         self.start(&row, inbound).await
     }
 
-    fn peering_of(&self, open: &Open) -> Result<StoredPeering, Status> {
+    fn find_peering(&self, open: &Open) -> Result<StoredPeering, Status> {
         let id = &open.peer_id;
         if id.is_empty() {
             return Err(Status::invalid_argument(
@@ -161,8 +165,8 @@ impl PeerStreamHandler {
             ));
         }
         if Uuid::parse_str(id).is_err() {
-            let shown: String = id.chars().take(64).collect();
-            return Err(Status::internal(format!("failed to find PeerID: {shown}")));
+            let truncated: String = id.chars().take(64).collect();
+            return Err(Status::internal(format!("failed to find PeerID: {truncated}")));
         }
         let row = self.peerings.replica.store().peering_with_id(id);
         row.map(|row| StoredPeering::clone(&row)).ok_or_else(|| {
@@ -177,13 +181,15 @@ impl PeerStreamHandler {
             Status::internal("unable to authorize connection, peering must be re-established")
         })?;
         let presented = Secret::new(open.stream_secret_id.clone());
-        let is = |stored: &Option<Secret<String>>| {
+        let is_match = |stored: &Option<Secret<String>>| {
             stored.as_ref().is_some_and(|stored| stored.matches(&presented))
         };
-        if presented.expose().is_empty() || !(is(&secrets.active) || is(&secrets.pending)) {
+        if presented.expose().is_empty()
+            || !(is_match(&secrets.active) || is_match(&secrets.pending))
+        {
             return Err(Status::permission_denied("invalid peering stream secret"));
         }
-        if is(&secrets.active) {
+        if is_match(&secrets.active) {
             return Ok(());
         }
         let remote = open.remote.clone().unwrap_or_default();
@@ -198,14 +204,14 @@ impl PeerStreamHandler {
         match self.peerings.replica.command(command).await {
             Ok(_) => {
                 // The token may have been used by a different cluster than the previous peer.
-                self.peerings.streams.forget_proof(id);
+                self.peerings.streams.reset_proof(id);
                 Ok(())
             }
             // A concurrent stream may have promoted this secret already.
-            Err(RpcError::Rejected(Refusal::StreamSecret)) if self.is_active(id, &presented) => {
+            Err(RpcError::Rejected(ApplyError::StreamSecret)) if self.is_active(id, &presented) => {
                 Ok(())
             }
-            Err(RpcError::Rejected(Refusal::StreamSecret)) => {
+            Err(RpcError::Rejected(ApplyError::StreamSecret)) => {
                 Err(Status::permission_denied("invalid peering stream secret"))
             }
             Err(error) => Err(Status::internal(format!("failed to persist peering: {error}"))),
@@ -220,18 +226,18 @@ impl PeerStreamHandler {
 
     /// Returns `true` if the peering was deleted, locally or by its dialer. Tombstones cover
     /// dialers that were offline at the time.
-    fn is_over(&self, id: &str) -> bool {
+    fn is_deleted(&self, id: &str) -> bool {
         let store = self.peerings.replica.store();
         match store.peering_with_id(id) {
             Some(row) => !row.peering.state.is_live(),
-            None => state::farewell::get(&store, id).is_some(),
+            None => state::peering_tombstones::get(&store, id).is_some(),
         }
     }
 
     /// Returns the termination frames if the peering was deleted while the stream was opening.
-    fn farewell(&self, id: &str) -> Option<Frames> {
+    fn terminate_if_deleted(&self, id: &str) -> Option<Frames> {
         let is_gone = self.peerings.replica.store().peering_with_id(id).is_none();
-        (is_gone || self.is_over(id)).then(|| goodbye(id))
+        (is_gone || self.is_deleted(id)).then(|| terminated_stream(id))
     }
 
     async fn start(
@@ -246,8 +252,8 @@ impl PeerStreamHandler {
         let epoch = match self.peerings.begin_import(&id, None).await {
             Ok(epoch) => epoch,
             Err(error) => {
-                let refused = Status::internal(format!("failed to register stream: {error}"));
-                return self.farewell(&id).ok_or(refused);
+                let rejection = Status::internal(format!("failed to register stream: {error}"));
+                return self.terminate_if_deleted(&id).ok_or(rejection);
             }
         };
         let (outbound, frames) = mpsc::channel(OUTBOUND_FRAMES);
@@ -276,9 +282,10 @@ impl PeerStreamHandler {
 }
 
 async fn first_message(inbound: &mut Streaming<ReplicationMessage>) -> Result<Open, Status> {
-    let first = rt::timeout_at(rt::now() + OPEN_WITHIN, inbound.message()).await.map_err(|_| {
-        Status::deadline_exceeded("no message came within 10 s of opening the stream")
-    })?;
+    let first =
+        rt::timeout_at(rt::now() + OPEN_TIMEOUT, inbound.message()).await.map_err(|_| {
+            Status::deadline_exceeded("no message came within 10 s of opening the stream")
+        })?;
     let Some(first) = first? else {
         // The client half-closed the stream without sending a message.
         return Err(Status::unknown("EOF"));
@@ -291,7 +298,7 @@ async fn first_message(inbound: &mut Streaming<ReplicationMessage>) -> Result<Op
 
 /// Returns frames that notify a dialer that its peering is terminated. This is harmless if the
 /// dialer deleted it, and necessary if another cluster that replaced it with a later token did.
-fn goodbye(id: &str) -> Frames {
+fn terminated_stream(id: &str) -> Frames {
     let terminated = ReplicationMessage { payload: Some(Payload::Terminated(Terminated {})) };
     let aborted = Status::aborted(format!("peering is marked as deleted: {id}"));
     Box::pin(stream::iter([Ok(terminated), Err(aborted)]))

@@ -14,28 +14,28 @@ pub(crate) fn peering_addresses(options: &ServerOptions) -> fn(&Store) -> Vec<St
     // A firewall set up per the Consul guides may allow only the plaintext port, which also accepts
     // TLS.
     match listeners.any(|listener| listener.port() == plain && !listener.ip().is_loopback()) {
-        true => both_ports,
-        false => first_port,
+        true => all_port_addresses,
+        false => preferred_port_addresses,
     }
 }
 
 /// Returns the sorted, deduplicated `host:port` of every gRPC server. Prefers the node's `wan`
 /// address and the TLS port. IPv6 hosts get brackets, which clients require.
-fn first_port(store: &Store) -> Vec<String> {
+fn preferred_port_addresses(store: &Store) -> Vec<String> {
     addresses(store, |server| {
         address(server, "grpc_tls_port").or_else(|| address(server, "grpc_port"))
     })
 }
 
 /// Returns the preferred addresses, followed by those with the plaintext port.
-fn both_ports(store: &Store) -> Vec<String> {
-    let mut all = first_port(store);
+fn all_port_addresses(store: &Store) -> Vec<String> {
+    let mut all = preferred_port_addresses(store);
     let plain = addresses(store, |server| address(server, "grpc_port"));
     all.extend(plain.into_iter().filter(|address| !all.contains(address)).collect::<Vec<_>>());
     all
 }
 
-fn addresses(store: &Store, of: fn(&CheckServiceNode) -> Option<String>) -> Vec<String> {
+fn addresses(store: &Store, address_of: fn(&CheckServiceNode) -> Option<String>) -> Vec<String> {
     let query = ServiceQuery {
         scope: Scope::default(),
         namespace: default_name(),
@@ -44,7 +44,7 @@ fn addresses(store: &Store, of: fn(&CheckServiceNode) -> Option<String>) -> Vec<
         tags: Vec::new(),
     };
     let servers = store.query(&query);
-    let mut addresses: Vec<String> = servers.iter().filter_map(of).collect();
+    let mut addresses: Vec<String> = servers.iter().filter_map(address_of).collect();
     addresses.sort();
     addresses.dedup();
     addresses
@@ -76,33 +76,36 @@ pub(crate) fn unreachable_addresses(options: &ServerOptions, addresses: &[String
     let port = options.grpc_tls_port.or(options.grpc_port).unwrap_or_default();
     let listeners: Vec<&SocketAddr> =
         options.peering_listeners.iter().filter(|listener| listener.port() == port).collect();
-    let own = SocketAddr::new(options.advertise_wan(), port);
-    let named = addresses.contains(&own.to_string());
-    if !named || listeners.iter().any(|listener| leads_to(listener.ip(), own.ip())) {
+    let local_address = SocketAddr::new(options.advertise_wan(), port);
+    let is_listed = addresses.contains(&local_address.to_string());
+    if !is_listed
+        || listeners.iter().any(|listener| is_reachable_via(listener.ip(), local_address.ip()))
+    {
         return Vec::new();
     }
-    let heard: Vec<String> = listeners.iter().map(ToString::to_string).collect();
+    let bound: Vec<String> = listeners.iter().map(ToString::to_string).collect();
     vec![format!(
-        "the token names {own}, but this server listens for peers on {} only: set addresses.{setting}, or name addresses that lead here with -server-external-addresses",
-        if heard.is_empty() { "no address".to_owned() } else { heard.join(", ") }
+        "the token names {local_address}, but this server listens for peers on {} only: set addresses.{setting}, or name addresses that lead here with -server-external-addresses",
+        if bound.is_empty() { "no address".to_owned() } else { bound.join(", ") }
     )]
 }
 
 /// Returns `true` if dialing `address` from this machine reaches this server.
-pub(crate) fn is_own(options: &ServerOptions, address: &str) -> bool {
+pub(crate) fn is_local_address(options: &ServerOptions, address: &str) -> bool {
     let Some((host, port)) = address.rsplit_once(':') else { return false };
     let host = host.trim_start_matches('[').trim_end_matches(']');
     let (Ok(ip), Ok(port)) = (host.parse::<IpAddr>(), port.parse::<u16>()) else { return false };
-    let is_here = ip.is_loopback() || [options.advertise, options.advertise_wan()].contains(&ip);
+    let is_local_ip =
+        ip.is_loopback() || [options.advertise, options.advertise_wan()].contains(&ip);
     options.peering_listeners.iter().any(|listener| {
-        let covers = listener.ip() == ip || (listener.ip().is_unspecified() && is_here);
-        covers && listener.port() == port && leads_to(listener.ip(), ip)
+        let covers = listener.ip() == ip || (listener.ip().is_unspecified() && is_local_ip);
+        covers && listener.port() == port && is_reachable_via(listener.ip(), ip)
     })
 }
 
 /// Returns `true` if dialing `dialed` may reach a socket bound to `listener`. Two non-loopback
 /// addresses always may, because of NAT.
-fn leads_to(listener: IpAddr, dialed: IpAddr) -> bool {
+fn is_reachable_via(listener: IpAddr, dialed: IpAddr) -> bool {
     match listener {
         _ if listener == dialed => true,
         any if any.is_unspecified() => true,
@@ -116,7 +119,7 @@ mod tests {
 
     #[test]
     fn only_loopback_mismatch_is_unreachable() {
-        for (listener, dialed, leads) in [
+        for (listener, dialed, expected) in [
             ("127.0.0.1", "127.0.0.1", true),
             ("127.0.0.1", "10.0.0.5", false),
             ("127.0.0.1", "127.0.0.2", false),
@@ -130,7 +133,7 @@ mod tests {
             ("10.0.0.5", "203.0.113.9", true),
         ] {
             let (from, to) = (listener.parse().unwrap(), dialed.parse().unwrap());
-            assert_eq!(leads_to(from, to), leads, "{listener} {dialed}");
+            assert_eq!(is_reachable_via(from, to), expected, "{listener} {dialed}");
         }
     }
 }

@@ -17,15 +17,15 @@ use tonic::transport::{Channel, Endpoint, Uri};
 use wire_grpc::{MAX_MESSAGE_BYTES, PeerStreamServiceClient};
 
 /// TCP connect timeout. Allows for SYN retransmissions after one and three seconds.
-const TCP: Duration = Duration::from_secs(5);
-const TLS: Duration = Duration::from_secs(4);
+const TCP_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+const TLS_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(4);
 /// Error message for an address that does not respond.
-pub(crate) const NO_ANSWER: &str = "no answer in time; is the address reachable from here?";
+pub(crate) const TIMEOUT_MESSAGE: &str = "no answer in time; is the address reachable from here?";
 /// Interval between HTTP/2 pings. Consul acceptors close connections that ping more often than
 /// every 15 s (`peering/T-9`).
-const KEEPALIVE: Duration = Duration::from_secs(30);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(30);
 /// Timeout for a ping's acknowledgement.
-const KEEPALIVE_ANSWER: Duration = Duration::from_secs(10);
+const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// An address to dial, with the TLS identity expected there.
 #[derive(Clone, Debug)]
@@ -60,23 +60,24 @@ pub(crate) async fn connect(
     target: &Target,
 ) -> Result<PeerStreamServiceClient<Channel>, ConnectError> {
     let address: Str = target.address.as_str().into();
-    let garbled = |error: &dyn std::error::Error| {
-        let reason = causes(error);
+    let protocol_error = |error: &dyn std::error::Error| {
+        let reason = error_chain(error);
         let finding = Finding::NoPeerThere { address: address.clone(), reason: reason.clone() };
         ConnectError::new(finding, reason)
     };
-    let transport = reach(target).await?;
-    let authority = match (&transport, split(&target.address)?) {
+    let transport = connect_transport(target).await?;
+    let authority = match (&transport, split_host_port(&target.address)?) {
         (PeerTransport::Tls(_), _) => target.server_name.clone(),
         (PeerTransport::Plain(_), (host, port)) if host.contains(':') => format!("[{host}]:{port}"),
         (PeerTransport::Plain(_), (host, port)) => format!("{host}:{port}"),
     };
     let scheme = if matches!(transport, PeerTransport::Tls(_)) { "https" } else { "http" };
-    let origin: Uri = format!("{scheme}://{authority}").parse().map_err(|error| garbled(&error))?;
+    let origin: Uri =
+        format!("{scheme}://{authority}").parse().map_err(|error| protocol_error(&error))?;
     let endpoint = Endpoint::from(origin.clone())
         .origin(origin)
-        .http2_keep_alive_interval(KEEPALIVE)
-        .keep_alive_timeout(KEEPALIVE_ANSWER)
+        .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
+        .keep_alive_timeout(KEEPALIVE_TIMEOUT)
         .keep_alive_while_idle(false);
     // The channel must not reconnect: after a connection loss the dialer opens a new stream,
     // possibly at another address.
@@ -85,52 +86,60 @@ pub(crate) async fn connect(
         let transport = transport.take();
         async move { transport.ok_or_else(|| io::Error::other("the connection was lost")) }
     });
-    let channel = endpoint.connect_with_connector(connector).await.map_err(|e| garbled(&e))?;
+    let channel =
+        endpoint.connect_with_connector(connector).await.map_err(|e| protocol_error(&e))?;
     Ok(PeerStreamServiceClient::new(channel)
         .max_decoding_message_size(MAX_MESSAGE_BYTES)
         .max_encoding_message_size(MAX_MESSAGE_BYTES))
 }
 
 /// Opens the TCP connection and completes the TLS handshake, without sending a request.
-pub(crate) async fn reach(target: &Target) -> Result<PeerTransport, ConnectError> {
+pub(crate) async fn connect_transport(target: &Target) -> Result<PeerTransport, ConnectError> {
     let address: Str = target.address.as_str().into();
-    let (host, port) = split(&target.address)?;
-    let silent = || ConnectError {
+    let (host, port) = split_host_port(&target.address)?;
+    let timed_out = || ConnectError {
         is_deadline_exceeded: true,
-        ..ConnectError::new(Finding::NoAnswer { address: address.clone() }, NO_ANSWER)
+        ..ConnectError::new(Finding::NoAnswer { address: address.clone() }, TIMEOUT_MESSAGE)
     };
     let connecting = connector::connect((host, port));
-    let tcp = rt::timeout_at(rt::now() + TCP, connecting).await.map_err(|_| silent())?;
-    let tcp = tcp.map_err(|error| unreached(&address, &error))?;
-    tcp.set_nodelay(true).map_err(|error| unreached(&address, &error))?;
+    let tcp = rt::timeout_at(rt::now() + TCP_CONNECT_TIMEOUT, connecting)
+        .await
+        .map_err(|_| timed_out())?;
+    let tcp = tcp.map_err(|error| tcp_error(&address, &error))?;
+    tcp.set_nodelay(true).map_err(|error| tcp_error(&address, &error))?;
     if target.ca_pems.is_empty() {
         return Ok(PeerTransport::Plain(tcp));
     }
-    let stranger = |reason: String| {
+    let untrusted = |reason: String| {
         let finding = Finding::Stranger { address: address.clone(), reason: reason.clone() };
         ConnectError::new(finding, reason)
     };
-    let config = pki::peering_client_config(&target.ca_pems).map_err(|e| stranger(causes(&e)))?;
-    let name = pki::server_name(&target.server_name).map_err(|e| stranger(causes(&e)))?;
-    let shaking = TlsConnector::from(config).connect(name, tcp);
-    let tls = rt::timeout_at(rt::now() + TLS, shaking).await.map_err(|_| silent())?;
-    let tls = tls.map_err(|error| unverified(&address, &error))?;
+    let config =
+        pki::peering_client_config(&target.ca_pems).map_err(|e| untrusted(error_chain(&e)))?;
+    let name = pki::server_name(&target.server_name).map_err(|e| untrusted(error_chain(&e)))?;
+    let handshake = TlsConnector::from(config).connect(name, tcp);
+    let tls = rt::timeout_at(rt::now() + TLS_HANDSHAKE_TIMEOUT, handshake)
+        .await
+        .map_err(|_| timed_out())?;
+    let tls = tls.map_err(|error| tls_error(&address, &error))?;
     Ok(PeerTransport::Tls(Box::new(tls)))
 }
 
 /// Splits an address into host and port, removing IPv6 brackets.
-fn split(address: &str) -> Result<(&str, u16), ConnectError> {
-    let none = |reason: String| {
+fn split_host_port(address: &str) -> Result<(&str, u16), ConnectError> {
+    let invalid = |reason: String| {
         let finding = Finding::NoSuchHost { address: address.into(), reason: reason.clone() };
         ConnectError::new(finding, reason)
     };
-    let parts = address.rsplit_once(':').ok_or_else(|| none(format!("{address} has no port")))?;
-    let port = parts.1.parse().map_err(|error: std::num::ParseIntError| none(error.to_string()))?;
+    let parts =
+        address.rsplit_once(':').ok_or_else(|| invalid(format!("{address} has no port")))?;
+    let port =
+        parts.1.parse().map_err(|error: std::num::ParseIntError| invalid(error.to_string()))?;
     Ok((parts.0.trim_start_matches('[').trim_end_matches(']'), port))
 }
 
 /// Classifies a TCP connect error.
-fn unreached(address: &Str, error: &io::Error) -> ConnectError {
+fn tcp_error(address: &Str, error: &io::Error) -> ConnectError {
     let (address, reason) = (address.clone(), error.to_string());
     let finding = match error.kind() {
         ErrorKind::ConnectionRefused => Finding::NobodyListens { address },
@@ -149,18 +158,22 @@ fn unreached(address: &Str, error: &io::Error) -> ConnectError {
 }
 
 /// Classifies a TLS handshake error.
-fn unverified(address: &Str, error: &io::Error) -> ConnectError {
-    let (address, reason) = (address.clone(), causes(error));
-    let at = |time: UnixTime| Timestamp::from_millis(time.as_secs().saturating_mul(1_000));
+fn tls_error(address: &Str, error: &io::Error) -> ConnectError {
+    let (address, reason) = (address.clone(), error_chain(error));
+    let timestamp = |time: UnixTime| Timestamp::from_millis(time.as_secs().saturating_mul(1_000));
     let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>());
     let finding = match cause {
         Some(rustls::Error::InvalidCertificate(problem)) => match problem {
-            CertificateError::NotValidYetContext { time, not_before } => {
-                Finding::ClocksDiffer { address, begins: at(*not_before), here: at(*time) }
-            }
-            CertificateError::ExpiredContext { time, not_after } => {
-                Finding::CertificateEnded { address, ended: at(*not_after), here: at(*time) }
-            }
+            CertificateError::NotValidYetContext { time, not_before } => Finding::ClocksDiffer {
+                address,
+                begins: timestamp(*not_before),
+                here: timestamp(*time),
+            },
+            CertificateError::ExpiredContext { time, not_after } => Finding::CertificateEnded {
+                address,
+                ended: timestamp(*not_after),
+                here: timestamp(*time),
+            },
             _ => Finding::Stranger { address, reason: reason.clone() },
         },
         // A Proconsul server sends this alert until its first certificate is issued.
@@ -177,7 +190,7 @@ fn unverified(address: &Str, error: &io::Error) -> ConnectError {
 }
 
 /// Formats an error and its sources on one line.
-pub(crate) fn causes(error: &dyn std::error::Error) -> String {
+pub(crate) fn error_chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut next = error.source();
     while let Some(cause) = next {
@@ -256,6 +269,9 @@ mod tests {
     /// peering/T-9
     #[test]
     fn keepalive_interval_is_accepted_by_consul() {
-        assert!(KEEPALIVE >= Duration::from_secs(15), "more frequent pings cause a GOAWAY");
+        assert!(
+            KEEPALIVE_INTERVAL >= Duration::from_secs(15),
+            "more frequent pings cause a GOAWAY"
+        );
     }
 }

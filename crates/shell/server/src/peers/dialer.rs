@@ -5,9 +5,11 @@ use std::{collections::BTreeMap, time::Duration};
 
 use model::{
     Secret, Str,
-    peering::{Farewell, Finding, StoredPeering},
+    peering::{Finding, PeeringTombstone, StoredPeering},
 };
-use peering::{Backoff, Event, Link, LinkOptions, Role, examination::refusal, link::DRAIN_MS};
+use peering::{
+    Backoff, Event, Link, LinkOptions, Role, diagnosis::classify_rejection, link::DRAIN_MS,
+};
 use raft::rt::{self, channel::mpsc};
 use state::{Command, Store};
 use tokio_stream::{StreamExt, wrappers::ReceiverStream};
@@ -19,22 +21,22 @@ use wire_grpc::PeerStreamServiceClient;
 use super::{
     PeeringManager,
     channel::{self, Target},
-    pump::{End, OUTBOUND_FRAMES, Outbound, Pump},
+    pump::{OUTBOUND_FRAMES, Outbound, Pump, StreamEnd},
     streams::DialFailure,
 };
 
 /// Delay before the first dial, so that the establishing client can observe `ESTABLISHING`, as in
 /// Consul.
-const FIRST_DIAL: Duration = Duration::from_millis(100);
+const FIRST_DIAL_DELAY: Duration = Duration::from_millis(100);
 
 /// Combined timeout for the connection, the handshake and the acceptor's first response.
-const OPEN_WITHIN: Duration = Duration::from_secs(10);
+const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Stream lifetime after which the backoff is reset.
-const LIVED: Duration = Duration::from_secs(10);
+const MIN_STABLE_DURATION: Duration = Duration::from_secs(10);
 
 /// Dial parameters of one peering. Any change restarts a dial loop that has no stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Dial {
+pub(super) struct DialConfig {
     id: Str,
     remote_id: Str,
     peer_name: Str,
@@ -44,26 +46,26 @@ pub(super) struct Dial {
     ca_pems: Vec<String>,
     secret: Secret<String>,
     /// The peering was deleted locally, and the acceptor has yet to be notified.
-    is_over: bool,
+    is_deleted: bool,
 }
 
-impl Dial {
+impl DialConfig {
     /// Returns the parameters of all peerings and tombstones to dial, by ID.
     pub(super) fn all(store: &Store) -> BTreeMap<Str, Self> {
         let rows = store.all_peerings();
-        let live = rows.iter().filter_map(|row| Self::of_row(store, row));
-        let over = state::farewell::all(store).filter_map(Self::of_farewell);
-        over.chain(live).map(|dial| (dial.id.clone(), dial)).collect()
+        let live = rows.iter().filter_map(|row| Self::from_row(store, row));
+        let deleted = state::peering_tombstones::all(store).filter_map(Self::from_tombstone);
+        deleted.chain(live).map(|dial| (dial.id.clone(), dial)).collect()
     }
 
     /// Returns the current parameters of a peering; `None` if it is no longer dialed.
-    fn newest(store: &Store, id: &str) -> Option<Self> {
+    fn load(store: &Store, id: &str) -> Option<Self> {
         let row = store.peering_with_id(id);
-        row.and_then(|row| Self::of_row(store, &row))
-            .or_else(|| state::farewell::get(store, id).and_then(Self::of_farewell))
+        row.and_then(|row| Self::from_row(store, &row))
+            .or_else(|| state::peering_tombstones::get(store, id).and_then(Self::from_tombstone))
     }
 
-    fn of_row(store: &Store, row: &StoredPeering) -> Option<Self> {
+    fn from_row(store: &Store, row: &StoredPeering) -> Option<Self> {
         if !row.peering.state.is_live() || !row.is_dialer() {
             return None;
         }
@@ -71,11 +73,11 @@ impl Dial {
         Some(Self::new(row, secret, false))
     }
 
-    fn of_farewell(farewell: &Farewell) -> Option<Self> {
-        Some(Self::new(&farewell.row, farewell.secret.clone()?, true))
+    fn from_tombstone(tombstone: &PeeringTombstone) -> Option<Self> {
+        Some(Self::new(&tombstone.row, tombstone.secret.clone()?, true))
     }
 
-    fn new(row: &StoredPeering, secret: Secret<String>, is_over: bool) -> Self {
+    fn new(row: &StoredPeering, secret: Secret<String>, is_deleted: bool) -> Self {
         let peering = &row.peering;
         Self {
             id: peering.id.clone(),
@@ -86,25 +88,25 @@ impl Dial {
             server_name: peering.peer_server_name.clone(),
             ca_pems: peering.peer_ca_pems.clone(),
             secret,
-            is_over,
+            is_deleted,
         }
     }
 }
 
 /// A failed dial attempt or a broken stream.
-struct Failed {
+struct AttemptError {
     status: Status,
     finding: Finding,
 }
 
-impl Failed {
+impl AttemptError {
     /// Classifies a gRPC status as a rejection by the peer or a lost transport.
-    fn answered(address: &str, status: Status) -> Self {
+    fn from_status(address: &str, status: Status) -> Self {
         let is_lost = matches!(status.code(), Code::Unavailable | Code::Unknown | Code::Cancelled);
         if is_lost {
             Self::lost(address, status)
         } else {
-            let finding = refusal(address, status.message());
+            let finding = classify_rejection(address, status.message());
             Self { status, finding }
         }
     }
@@ -116,38 +118,38 @@ impl Failed {
 }
 
 /// The reason why the wait before a dial attempt ended.
-enum Waited {
+enum Wakeup {
     /// The backoff elapsed.
-    Through,
+    Elapsed,
     /// An immediate redial was requested.
-    Called,
+    Requested,
     /// The loop was cancelled or the server is stopping.
     Stopped,
 }
 
 /// Dials until the peering ends or `stop` is cancelled.
-pub(super) async fn keep_dialing(
+pub(super) async fn dial_loop(
     peerings: &PeeringManager,
-    mut dial: Dial,
+    mut dial: DialConfig,
     stop: &CancellationToken,
 ) {
     let mut backoff = Backoff::default();
-    let mut wait = FIRST_DIAL;
+    let mut wait = FIRST_DIAL_DELAY;
     // Remaining attempts that skip the backoff because a redial was requested.
-    let mut called_for = 0;
+    let mut immediate_attempts = 0;
     // The last failure at each address.
-    let mut said: BTreeMap<Str, String> = BTreeMap::new();
+    let mut last_errors: BTreeMap<Str, String> = BTreeMap::new();
     for attempt in 0.. {
         match wait_to_dial(peerings, &dial.id, wait, stop).await {
-            Waited::Through => {}
-            Waited::Called => {
-                backoff.succeeded();
-                called_for = dial.addresses.len();
+            Wakeup::Elapsed => {}
+            Wakeup::Requested => {
+                backoff.on_success();
+                immediate_attempts = dial.addresses.len();
             }
-            Waited::Stopped => return,
+            Wakeup::Stopped => return,
         }
         // The last stream may have updated the row's roots and addresses (`peering/T-14`).
-        let Some(newest) = Dial::newest(&peerings.replica.store(), &dial.id) else { return };
+        let Some(newest) = DialConfig::load(&peerings.replica.store(), &dial.id) else { return };
         dial = newest;
         let address = dial.addresses[attempt % dial.addresses.len()].clone();
         // Cancellable only until the epoch is proposed: a proposal can commit after its caller is
@@ -156,37 +158,39 @@ pub(super) async fn keep_dialing(
         let (started, is_open) = (rt::now(), opened.is_ok());
         let end = match opened {
             Ok(opened) => {
-                let end = match dial.is_over {
-                    true => say_goodbye(peerings, &dial, opened).await,
+                let end = match dial.is_deleted {
+                    true => send_termination(peerings, &dial, opened).await,
                     false => pump_dialed(peerings, &dial, opened).await,
                 };
-                end.map_err(|status| Failed::lost(&address, status))
+                end.map_err(|status| AttemptError::lost(&address, status))
             }
             Err(failed) => Err(failed),
         };
         let failed = match end {
-            Ok(End::Done { heard }) => return ended(peerings, &dial, heard).await,
-            Ok(End::Replaced) => return,
-            Ok(End::Broken { status }) => {
-                if rt::now().duration_since(started) >= LIVED {
-                    backoff.succeeded();
-                    said.clear();
+            Ok(StreamEnd::Done { peer_notified }) => {
+                return on_stream_done(peerings, &dial, peer_notified).await;
+            }
+            Ok(StreamEnd::Replaced) => return,
+            Ok(StreamEnd::Broken { status }) => {
+                if rt::now().duration_since(started) >= MIN_STABLE_DURATION {
+                    backoff.on_success();
+                    last_errors.clear();
                 }
-                Failed::answered(&address, status)
+                AttemptError::from_status(&address, status)
             }
             Err(failed) => failed,
         };
-        if dial.is_over && is_known(&failed.status) {
-            return ended(peerings, &dial, true).await;
+        if dial.is_deleted && is_deletion_settled(&failed.status) {
+            return on_stream_done(peerings, &dial, true).await;
         }
         if stop.is_cancelled() {
             return;
         }
-        let pause = Duration::from_millis(backoff.failed(Some(failed.status.code() as i32)));
-        called_for = called_for.saturating_sub(1);
-        wait = if called_for > 0 { Duration::ZERO } else { pause };
+        let pause = Duration::from_millis(backoff.on_failure(Some(failed.status.code() as i32)));
+        immediate_attempts = immediate_attempts.saturating_sub(1);
+        wait = if immediate_attempts > 0 { Duration::ZERO } else { pause };
         let text = failed.status.message().to_owned();
-        if dial.is_over {
+        if dial.is_deleted {
             tracing::info!(
                 peer_name = %dial.peer_name, %address, error = text, retry_in = ?wait,
                 "a peer has not heard yet that its peering was deleted"
@@ -194,8 +198,8 @@ pub(super) async fn keep_dialing(
             continue;
         }
         // Warn only about new errors. The pump has already logged a broken stream.
-        let known = said.insert(address.clone(), text.clone());
-        if !is_open && known.as_ref() != Some(&text) {
+        let previous = last_errors.insert(address.clone(), text.clone());
+        if !is_open && previous.as_ref() != Some(&text) {
             tracing::warn!(
                 peer_name = %dial.peer_name, %address, error = text, retry_in = ?wait,
                 "no stream with peer"
@@ -216,31 +220,31 @@ async fn wait_to_dial(
     id: &Str,
     wait: Duration,
     stop: &CancellationToken,
-) -> Waited {
-    let called = peerings.streams.redial(id);
+) -> Wakeup {
+    let redial = peerings.streams.redial(id);
     tokio::select! {
-        () = rt::sleep(wait) => Waited::Through,
-        () = called.notified() => Waited::Called,
-        () = stop.cancelled() => Waited::Stopped,
-        () = peerings.tasks.stopping() => Waited::Stopped,
+        () = rt::sleep(wait) => Wakeup::Elapsed,
+        () = redial.notified() => Wakeup::Requested,
+        () = stop.cancelled() => Wakeup::Stopped,
+        () = peerings.tasks.stopping() => Wakeup::Stopped,
     }
 }
 
 /// Opens the stream with a timeout; `None` if cancelled.
 async fn opened(
     peerings: &PeeringManager,
-    dial: &Dial,
+    dial: &DialConfig,
     address: &str,
     stop: &CancellationToken,
-) -> Option<Result<Opened, Failed>> {
-    let opening = rt::timeout_at(rt::now() + OPEN_WITHIN, open_stream(peerings, dial, address));
+) -> Option<Result<OpenStream, AttemptError>> {
+    let opening = rt::timeout_at(rt::now() + OPEN_TIMEOUT, open_stream(peerings, dial, address));
     let opened = tokio::select! {
         opened = opening => opened,
         () = peerings.tasks.stopping() => return None,
         () = stop.cancelled() => return None,
     };
     Some(opened.unwrap_or_else(|_| {
-        Err(Failed {
+        Err(AttemptError {
             status: Status::deadline_exceeded("no answer in time"),
             finding: Finding::NoAnswer { address: address.into() },
         })
@@ -249,10 +253,12 @@ async fn opened(
 
 /// Drops the peering's tombstone, if any, once the peer has been notified. If that write fails, the
 /// peer is dialed once more.
-async fn ended(peerings: &PeeringManager, dial: &Dial, heard: bool) {
-    if heard && state::farewell::get(&peerings.replica.store(), &dial.id).is_some() {
-        let known = Command::PeeringTerminate { id: dial.id.clone(), epoch: None };
-        if let Err(error) = peerings.replica.command(known).await {
+async fn on_stream_done(peerings: &PeeringManager, dial: &DialConfig, peer_notified: bool) {
+    if peer_notified
+        && state::peering_tombstones::get(&peerings.replica.store(), &dial.id).is_some()
+    {
+        let command = Command::PeeringTerminate { id: dial.id.clone(), epoch: None };
+        if let Err(error) = peerings.replica.command(command).await {
             tracing::debug!(%error, peer_name = %dial.peer_name, "failed to drop the peering tombstone");
         }
     }
@@ -261,27 +267,27 @@ async fn ended(peerings: &PeeringManager, dial: &Dial, heard: bool) {
 /// Connects and opens the stream. Returns once the acceptor has accepted it.
 async fn open_stream(
     peerings: &PeeringManager,
-    dial: &Dial,
+    dial: &DialConfig,
     address: &str,
-) -> Result<Opened, Failed> {
+) -> Result<OpenStream, AttemptError> {
     let target = Target {
         address: address.to_owned(),
         server_name: dial.server_name.to_string(),
         ca_pems: dial.ca_pems.clone(),
     };
-    let client = channel::connect(&target).await.map_err(|error| Failed {
+    let client = channel::connect(&target).await.map_err(|error| AttemptError {
         status: Status::unavailable(error.to_string()),
         finding: error.finding,
     })?;
     let opened = open_on(peerings, client, dial).await;
-    opened.map_err(|status| Failed::answered(address, status))
+    opened.map_err(|status| AttemptError::from_status(address, status))
 }
 
 async fn open_on(
     peerings: &PeeringManager,
     mut client: PeerStreamServiceClient<Channel>,
-    dial: &Dial,
-) -> Result<Opened, Status> {
+    dial: &DialConfig,
+) -> Result<OpenStream, Status> {
     let mut link = Link::new(
         LinkOptions {
             role: Role::Dialer {
@@ -299,24 +305,28 @@ async fn open_on(
     let source = peerings.exports_to(&dial.partition, &dial.peer_name);
     let open = link.poll_transmit(peerings.replica.clock().millis(), &source);
     let open = open.ok_or_else(|| Status::internal("the stream has no first frame"))?;
-    outbound.try_send(Ok(open)).map_err(|_| Status::internal("the send queue is full before the first frame"))?;
+    outbound
+        .try_send(Ok(open))
+        .map_err(|_| Status::internal("the send queue is full before the first frame"))?;
     let requests = ReceiverStream::new(frames).filter_map(Result::ok);
     let inbound = client.stream_resources(requests).await?.into_inner();
-    Ok(Opened { link, inbound, outbound })
+    Ok(OpenStream { link, inbound, outbound })
 }
 
 async fn pump_dialed(
     peerings: &PeeringManager,
-    dial: &Dial,
-    opened: Opened,
-) -> Result<End, Status> {
+    dial: &DialConfig,
+    opened: OpenStream,
+) -> Result<StreamEnd, Status> {
     let changes = peerings.replica.consensus().subscribe();
     let epoch = match peerings.begin_import(&dial.id, Some(&dial.remote_id)).await {
         Ok(epoch) => epoch,
-        Err(_) if !peerings.is_live(&dial.id) => return say_goodbye(peerings, dial, opened).await,
+        Err(_) if !peerings.is_live(&dial.id) => {
+            return send_termination(peerings, dial, opened).await;
+        }
         Err(error) => return Err(Status::aborted(error.to_string())),
     };
-    let Opened { link, inbound, outbound } = opened;
+    let OpenStream { link, inbound, outbound } = opened;
     let pump = Pump {
         control: peerings.streams.begin(&dial.id, epoch),
         link,
@@ -333,12 +343,12 @@ async fn pump_dialed(
 }
 
 /// Notifies the acceptor of a local deletion. Otherwise it would wait for a reconnect forever.
-async fn say_goodbye(
+async fn send_termination(
     peerings: &PeeringManager,
-    dial: &Dial,
-    opened: Opened,
-) -> Result<End, Status> {
-    let Opened { mut link, mut inbound, outbound } = opened;
+    dial: &DialConfig,
+    opened: OpenStream,
+) -> Result<StreamEnd, Status> {
+    let OpenStream { mut link, mut inbound, outbound } = opened;
     link.handle(Event::LocalDelete, peerings.replica.clock().millis());
     let exports = peerings.exports_to(&dial.partition, &dial.peer_name);
     let mut is_sent = true;
@@ -352,7 +362,7 @@ async fn say_goodbye(
         // and closes the stream.
         while inbound.message().await?.is_some() {}
         match is_sent {
-            true => Ok(End::Done { heard: true }),
+            true => Ok(StreamEnd::Done { peer_notified: true }),
             false => Err(Status::unavailable("the stream ended before the last message")),
         }
     };
@@ -360,18 +370,18 @@ async fn say_goodbye(
         end = rt::timeout_at(rt::now() + Duration::from_millis(DRAIN_MS), drained) => {
             end.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer in time")))
         }
-        () = peerings.tasks.stopping() => Ok(End::Replaced),
+        () = peerings.tasks.stopping() => Ok(StreamEnd::Replaced),
     }
 }
 
 /// Returns `true` if the status shows that the acceptor needs no notice of the deletion: it has
 /// processed it, has no such peering, or now peers with another cluster.
-fn is_known(answer: &Status) -> bool {
-    matches!(answer.code(), Code::Aborted | Code::InvalidArgument | Code::PermissionDenied)
+fn is_deletion_settled(status: &Status) -> bool {
+    matches!(status.code(), Code::Aborted | Code::InvalidArgument | Code::PermissionDenied)
 }
 
 /// A stream that the acceptor has accepted.
-struct Opened {
+struct OpenStream {
     link: Link,
     inbound: Streaming<ReplicationMessage>,
     outbound: Outbound,

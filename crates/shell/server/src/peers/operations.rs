@@ -1,8 +1,8 @@
 //! The operations on peerings. They run on the leader, after the caller has been authorized.
 
 mod delete;
+mod diagnose;
 mod establish;
-mod examine;
 mod exchange;
 mod generate;
 mod proof;
@@ -10,10 +10,10 @@ mod retry;
 
 pub use delete::DeletePeering;
 pub(crate) use delete::delete_peering;
+pub use diagnose::ExaminePeerings;
+pub(crate) use diagnose::diagnose_peerings;
 pub use establish::Establish;
 pub(crate) use establish::establish;
-pub use examine::ExaminePeerings;
-pub(crate) use examine::examine_peerings;
 pub(crate) use generate::generate_token;
 pub use generate::{GenerateToken, GeneratedToken};
 pub use proof::AskForProof;

@@ -7,11 +7,11 @@ use model::{
     PeeringState, QualifiedName, Str, Timestamp,
     peering::{Freshness, Live, Peering, StoredPeering, StreamStatus},
 };
-use peering::{LinkStatus, ServiceName, StreamRecord, Verified, reported_state};
+use peering::{LinkStatus, ServiceName, StreamRecord, VerifiedProof, reported_state};
 use state::query::LeaderView;
 
 use super::{
-    Seen,
+    StreamWatch,
     streams::{DialFailure, Registry},
 };
 use crate::replica::Replica;
@@ -46,7 +46,8 @@ impl StreamOverlay {
         let (mut row, link) = self.live_state(row);
         if let Some(link) = &link {
             let is_live = row.peering.state.is_live();
-            row.peering.stream_status = stream_status(link, is_live, self.replica.clock().behind());
+            row.peering.stream_status =
+                stream_status(link, is_live, self.replica.clock().wall_offset());
         }
         // Fall back to the stored imports before the peer has sent its list, and during cleanup
         // after termination.
@@ -68,17 +69,18 @@ impl StreamOverlay {
             None => return (row, None),
         };
         let dial_failure = streams.dial_failures(&row.peering.id).pop();
-        let (now, behind) = (self.replica.clock().millis(), self.replica.clock().behind());
+        let (now, clock_offset) =
+            (self.replica.clock().millis(), self.replica.clock().wall_offset());
         row.peering.state = reported_state(row.peering.state, &record, had_stream, now);
         // Freshness does not apply to a deleted or terminated peering.
         let is_live = row.peering.state.is_live();
-        row.live = is_live.then(|| live(&record, dial_failure, store.index(), behind));
+        row.live = is_live.then(|| live(&record, dial_failure, store.index(), clock_offset));
         if let Some(live) = &mut row.live {
             // A silent peer's exports may have changed since.
             live.synced &= row.peering.state == PeeringState::Active;
             if row.peering.state == PeeringState::Failing && record.link.is_none() {
-                let unheard = || "it was not heard since this server started".to_owned();
-                live.trouble.get_or_insert_with(unheard);
+                let no_contact = || "it was not heard since this server started".to_owned();
+                live.trouble.get_or_insert_with(no_contact);
             }
         }
         (row, record.link)
@@ -95,36 +97,42 @@ impl StreamOverlay {
     }
 
     /// Returns a watch with which a cached result detects changes of stream status.
-    pub(crate) fn seen(&self) -> Seen {
-        self.streams.seen()
+    pub(crate) fn watch(&self) -> StreamWatch {
+        self.streams.watch()
     }
 }
 
-/// Computes freshness and sync status. `index` is the local store's index, and `behind` converts
+/// Computes freshness and sync status. `index` is the local store's index, and `clock_offset` converts
 /// the stream's clock to wall time, in milliseconds.
-fn live(record: &StreamRecord, dial_failure: Option<DialFailure>, index: u64, behind: i64) -> Live {
-    let wall = |at: u64| Timestamp::from_millis(at.saturating_add_signed(behind));
-    let heard = |link: &LinkStatus| link.last_heard_any.map(|at| Freshness::Heard { at: wall(at) });
-    let proved = |proof: Option<Verified>| {
-        let Verified { at, index, .. } = proof?;
+fn live(
+    record: &StreamRecord,
+    dial_failure: Option<DialFailure>,
+    index: u64,
+    clock_offset: i64,
+) -> Live {
+    let wall = |at: u64| Timestamp::from_millis(at.saturating_add_signed(clock_offset));
+    let last_heard =
+        |link: &LinkStatus| link.last_frame.map(|at| Freshness::Heard { at: wall(at) });
+    let proved = |proof: Option<VerifiedProof>| {
+        let VerifiedProof { at, index, .. } = proof?;
         Some(Freshness::Verified { at: wall(at), index })
     };
-    let freshness = proved(record.verified).or_else(|| record.link.as_ref().and_then(heard));
+    let freshness = proved(record.verified).or_else(|| record.link.as_ref().and_then(last_heard));
     let link = record.link.as_ref();
     // The last proof does not cover updates received or rejected after it.
-    let received = |link: &LinkStatus| match link.proves {
+    let received = |link: &LinkStatus| match link.supports_proofs {
         true => {
-            !link.withheld
+            !link.proof_withheld
                 && link.verified.is_some_and(|proof| {
-                    let refused = link.last_refusal.as_ref().map(|complaint| complaint.at);
-                    link.last_receive.max(refused).is_none_or(|at| at <= proof.at)
+                    let rejected = link.last_rejection.as_ref().map(|error| error.at);
+                    link.last_receive.max(rejected).is_none_or(|at| at <= proof.at)
                 })
         }
         false => link.received_all,
     };
-    let refused = |link: &LinkStatus| {
-        let complaint = link.last_nack.iter().chain(&link.last_refusal).max_by_key(|one| one.at);
-        complaint.map(|complaint| complaint.message.clone())
+    let rejected = |link: &LinkStatus| {
+        let error = link.last_nack.iter().chain(&link.last_rejection).max_by_key(|one| one.at);
+        error.map(|error| error.message.clone())
     };
     let too_large = |link: &LinkStatus| {
         let (service, bytes) = link.too_large.first_key_value()?;
@@ -146,33 +154,33 @@ fn live(record: &StreamRecord, dial_failure: Option<DialFailure>, index: u64, be
     };
     Live {
         freshness,
-        proved_before: proved(record.verified_before),
+        proved_before: proved(record.previous_verified),
         answered: link
-            .filter(|link| link.proves)
-            .map(|link| link.verified.map_or(0, |proof| proof.answers)),
+            .filter(|link| link.supports_proofs)
+            .map(|link| link.verified.map_or(0, |proof| proof.request_number)),
         synced: record.connected
             && link.is_some_and(|link| {
-                link.sent_all && link.told >= index && !link.importing && received(link)
+                link.sent_all && link.notified_index >= index && !link.importing && received(link)
             }),
         trouble: dial_failure
             .map(|failure| format!("no stream with {}: {}", failure.address, failure.text))
-            .or_else(|| record.broken.clone())
+            .or_else(|| record.last_error.clone())
             .or_else(|| link.and_then(too_large))
             .or_else(|| link.and_then(too_large_at_peer))
-            .or_else(|| link.and_then(refused)),
-        broken_since: record.missed_since.map(wall),
-        reconnects: record.streams_heard.saturating_sub(1),
+            .or_else(|| link.and_then(rejected)),
+        broken_since: record.down_since.map(wall),
+        reconnects: record.established_streams.saturating_sub(1),
     }
 }
 
-/// Builds the reported stream status; an ended peering lists no services. `behind` converts the
+/// Builds the reported stream status; an ended peering lists no services. `clock_offset` converts the
 /// stream's clock to wall time, in milliseconds.
-fn stream_status(link: &LinkStatus, live: bool, behind: i64) -> StreamStatus {
+fn stream_status(link: &LinkStatus, live: bool, clock_offset: i64) -> StreamStatus {
     let at = |millis: Option<u64>| {
-        millis.map(|at| Timestamp::from_millis(at.saturating_add_signed(behind)))
+        millis.map(|at| Timestamp::from_millis(at.saturating_add_signed(clock_offset)))
     };
     StreamStatus {
-        imported_services: if live { link.imported.texts() } else { Vec::new() },
+        imported_services: if live { link.imported.display_names() } else { Vec::new() },
         exported_services: if live { link.exported.iter().cloned().collect() } else { Vec::new() },
         last_heartbeat: at(link.last_heartbeat),
         last_receive: at(link.last_receive),
@@ -182,20 +190,20 @@ fn stream_status(link: &LinkStatus, live: bool, behind: i64) -> StreamStatus {
 
 #[cfg(test)]
 mod tests {
-    use peering::Complaint;
+    use peering::NackRecord;
 
     use super::*;
 
     #[test]
     fn update_after_last_proof_is_not_synced() {
-        let synced = |last_receive: u64, refused: Option<u64>| {
+        let synced = |last_receive: u64, rejected: Option<u64>| {
             let link = LinkStatus {
-                proves: true,
+                supports_proofs: true,
                 sent_all: true,
-                told: 7,
-                verified: Some(Verified { at: 2_000, index: 12, answers: 0 }),
+                notified_index: 7,
+                verified: Some(VerifiedProof { at: 2_000, index: 12, request_number: 0 }),
                 last_receive: Some(last_receive),
-                last_refusal: refused.map(|at| Complaint { at, message: "full".into() }),
+                last_rejection: rejected.map(|at| NackRecord { at, message: "full".into() }),
                 ..LinkStatus::default()
             };
             let mut record = StreamRecord::default();
@@ -208,32 +216,32 @@ mod tests {
 
     #[test]
     fn reports_pending_imports_and_oversized_exports() {
-        let well = LinkStatus {
-            proves: true,
+        let healthy = LinkStatus {
+            supports_proofs: true,
             sent_all: true,
-            verified: Some(Verified { at: 2_000, index: 12, answers: 0 }),
+            verified: Some(VerifiedProof { at: 2_000, index: 12, request_number: 0 }),
             ..LinkStatus::default()
         };
-        let shown = |link: LinkStatus| {
+        let reported = |link: LinkStatus| {
             let mut record = StreamRecord::default();
             record.update(&link);
             let live = live(&record, None, 0, 0);
             (live.synced, live.trouble)
         };
-        assert_eq!(shown(well.clone()), (true, None));
-        assert_eq!(shown(LinkStatus { withheld: true, ..well.clone() }), (false, None));
-        assert_eq!(shown(LinkStatus { importing: true, ..well.clone() }), (false, None));
+        assert_eq!(reported(healthy.clone()), (true, None));
+        assert_eq!(reported(LinkStatus { proof_withheld: true, ..healthy.clone() }), (false, None));
+        assert_eq!(reported(LinkStatus { importing: true, ..healthy.clone() }), (false, None));
         let too_large = [("web".into(), 9_000_000)].into();
-        let (synced, trouble) = shown(LinkStatus { sent_all: false, too_large, ..well });
+        let (synced, trouble) = reported(LinkStatus { sent_all: false, too_large, ..healthy });
         assert!(!synced && trouble.unwrap().starts_with("web is not sent: its 9000000 bytes"));
     }
 
     #[test]
     fn reports_proof_time_in_wall_time() {
-        let verified = Some(Verified { at: 2_000, index: 12, answers: 0 });
+        let verified = Some(VerifiedProof { at: 2_000, index: 12, request_number: 0 });
         let mut record = StreamRecord::default();
-        record.update(&LinkStatus { proves: true, verified, ..LinkStatus::default() });
-        let shown = Freshness::Verified { at: Timestamp::from_millis(62_000), index: 12 };
-        assert_eq!(live(&record, None, 0, 60_000).freshness, Some(shown));
+        record.update(&LinkStatus { supports_proofs: true, verified, ..LinkStatus::default() });
+        let reported = Freshness::Verified { at: Timestamp::from_millis(62_000), index: 12 };
+        assert_eq!(live(&record, None, 0, 60_000).freshness, Some(reported));
     }
 }

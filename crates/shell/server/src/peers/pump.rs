@@ -6,8 +6,8 @@ use std::{future::Future, pin::Pin};
 use futures_util::FutureExt;
 use model::{Elapsed, Str};
 use peering::{
-    Arrival, Effect, Event, ExportsChanged, ImportStep, ImportWriter, ImportWriterOptions, Link,
-    Termination, WriteAttempt, WriteError,
+    ConnectEvent, Effect, Event, ExportsChanged, ImportStep, ImportWriter, ImportWriterOptions,
+    Link, Termination, WriteAttempt, WriteError,
 };
 use raft::{
     Change, Subscription,
@@ -28,11 +28,11 @@ pub(crate) const OUTBOUND_FRAMES: usize = 16;
 
 /// The reason why a stream ended.
 #[derive(Debug)]
-pub(crate) enum End {
+pub(crate) enum StreamEnd {
     /// One of the sides deleted the peering.
     Done {
         /// Set if the peer closed its half too, which confirms the deletion.
-        heard: bool,
+        peer_notified: bool,
     },
     /// A newer stream replaced it, or the server is stopping.
     Replaced,
@@ -67,12 +67,12 @@ pub(crate) struct Pump {
 
 impl Pump {
     /// Drives the stream until it ends, and records the outcome.
-    pub(crate) async fn run(mut self) -> End {
+    pub(crate) async fn run(mut self) -> StreamEnd {
         let (peerings, id, epoch) = (self.peerings.clone(), self.id.clone(), self.epoch);
         let end = self.pump().await;
         let error = match &end {
-            End::Broken { status } => Some(status.message().to_owned()),
-            End::Done { .. } | End::Replaced => None,
+            StreamEnd::Broken { status } => Some(status.message().to_owned()),
+            StreamEnd::Done { .. } | StreamEnd::Replaced => None,
         };
         // Errors are expected once the peering has ended.
         if let Some(error) = error.as_ref().filter(|_| peerings.is_live(&id)) {
@@ -82,7 +82,7 @@ impl Pump {
         end
     }
 
-    async fn pump(&mut self) -> End {
+    async fn pump(&mut self) -> StreamEnd {
         let mut writer = self.writer();
         let mut commit: Option<Commit> = None;
         let mut peer_open = true;
@@ -90,9 +90,11 @@ impl Pump {
         let index = self.peerings.replica.store().index();
         self.handle(Event::ExportsChanged(ExportsChanged { index, ..ExportsChanged::default() }));
         loop {
-            let blocked = match self.settle_beside(&mut writer, &mut commit).await {
+            let blocked = match self.flush_during_commit(&mut writer, &mut commit).await {
                 Ok(blocked) => blocked,
-                Err(End::Done { .. }) => return End::Done { heard: !peer_open },
+                Err(StreamEnd::Done { .. }) => {
+                    return StreamEnd::Done { peer_notified: !peer_open };
+                }
                 Err(end) => return end,
             };
             match self.import(&mut writer, &mut commit) {
@@ -102,7 +104,7 @@ impl Pump {
                 Err(end) => return end,
             }
             let timeout =
-                self.link.next_timeout().map(|at| self.peerings.replica.clock().instant_of(at));
+                self.link.next_timeout().map(|at| self.peerings.replica.clock().to_instant(at));
             let read = peer_open && self.link.is_ready();
             let event = tokio::select! {
                 frame = self.inbound.message(), if read => match frame {
@@ -110,7 +112,7 @@ impl Pump {
                         // Drain store changes first: a proof must cover every change that preceded
                         // its request.
                         while let Some(change) = self.changes.next().now_or_never() {
-                            let Some(change) = change else { return End::Replaced };
+                            let Some(change) = change else { return StreamEnd::Replaced };
                             let event = self.exports_changed(&change);
                             self.handle(event);
                         }
@@ -124,21 +126,21 @@ impl Pump {
                 },
                 change = self.changes.next() => match change {
                     Some(change) => self.exports_changed(&change),
-                    None => return End::Replaced,
+                    None => return StreamEnd::Replaced,
                 },
                 result = pending(&mut commit) => {
                     commit = None;
-                    writer.written(result, &self.peerings.replica.store());
+                    writer.on_write_result(result, &self.peerings.replica.store());
                     continue;
                 }
                 control = self.control.recv() => match control {
                     Some(Control::Delete) => Event::LocalDelete,
-                    Some(Control::AskForProof { number }) => Event::AskForProof { number },
-                    Some(Control::Replaced) | None => return End::Replaced,
+                    Some(Control::AskForProof { number }) => Event::RequestProof { number },
+                    Some(Control::Replaced) | None => return StreamEnd::Replaced,
                 },
                 () = sleep_until(timeout) => Event::Timer,
-                () = room(self.outbound.as_ref()), if blocked => continue,
-                () = self.peerings.tasks.stopping() => return End::Replaced,
+                () = wait_for_capacity(self.outbound.as_ref()), if blocked => continue,
+                () = self.peerings.tasks.stopping() => return StreamEnd::Replaced,
             };
             self.handle(event);
         }
@@ -164,20 +166,20 @@ impl Pump {
         &mut self,
         writer: &mut ImportWriter,
         commit: &mut Option<Commit>,
-    ) -> Result<bool, End> {
-        let mut told = false;
+    ) -> Result<bool, StreamEnd> {
+        let mut has_notified = false;
         let store = self.peerings.replica.store();
         while let Some(step) = writer.next_step(&store) {
             match step {
                 ImportStep::Write(attempt) => {
-                    *commit = Some(Box::pin(committed(self.peerings.clone(), *attempt)));
+                    *commit = Some(Box::pin(commit_after_delay(self.peerings.clone(), *attempt)));
                 }
-                ImportStep::Tell(event) => {
+                ImportStep::Notify(event) => {
                     if let Event::Imported { result: Err(error), .. } = &event {
                         tracing::warn!(peer_name = %self.peer_name, %error, "import refused");
                     }
                     self.handle(event);
-                    told = true;
+                    has_notified = true;
                 }
                 ImportStep::End { code, message } => {
                     let status = Status::new(Code::from_i32(code.number()), message);
@@ -185,65 +187,69 @@ impl Pump {
                 }
             }
         }
-        Ok(told)
+        Ok(has_notified)
     }
 
-    /// Like [`Self::settle`], but keeps polling `commit`: an effect may need log capacity that the
+    /// Like [`Self::flush`], but keeps polling `commit`: an effect may need log capacity that the
     /// commit holds.
-    async fn settle_beside(
+    async fn flush_during_commit(
         &mut self,
         writer: &mut ImportWriter,
         commit: &mut Option<Commit>,
-    ) -> Result<bool, End> {
-        let (settled, written) = {
-            let mut settling = std::pin::pin!(self.settle(writer));
+    ) -> Result<bool, StreamEnd> {
+        let (flushed, written) = {
+            let mut flushing = std::pin::pin!(self.flush(writer));
             tokio::select! {
                 biased;
-                settled = &mut settling => return settled,
-                written = pending(commit) => (settling.await, written),
+                flushed = &mut flushing => return flushed,
+                written = pending(commit) => (flushing.await, written),
             }
         };
         *commit = None;
-        writer.written(written, &self.peerings.replica.store());
-        settled
+        writer.on_write_result(written, &self.peerings.replica.store());
+        flushed
     }
 
     /// Executes effects and sends frames until none are left. Returns `true` if the send queue is
     /// full.
-    async fn settle(&mut self, writer: &mut ImportWriter) -> Result<bool, End> {
+    async fn flush(&mut self, writer: &mut ImportWriter) -> Result<bool, StreamEnd> {
         loop {
             while let Some(effect) = self.link.poll_effect() {
-                self.carry_out(effect, writer).await?;
+                self.apply_effect(effect, writer).await?;
             }
             let (sent, blocked) = self.transmit()?;
             let arrival = self.peerings.streams.update(&self.id, self.epoch, self.link.status());
-            self.announce(arrival);
+            self.log_arrival(arrival);
             if blocked || !sent {
                 return Ok(blocked);
             }
         }
     }
 
-    fn announce(&self, arrival: Option<Arrival>) {
+    fn log_arrival(&self, arrival: Option<ConnectEvent>) {
         let peer = &self.peer_name;
         match arrival.filter(|_| self.peerings.is_live(&self.id)) {
             None => {}
-            Some(Arrival::Connected) => tracing::info!("peer {peer} is connected"),
-            Some(Arrival::Back { after }) => {
-                tracing::info!("peer {peer} is back after {} of silence", Elapsed(after));
+            Some(ConnectEvent::Connected) => tracing::info!("peer {peer} is connected"),
+            Some(ConnectEvent::Reconnected { downtime_ms }) => {
+                tracing::info!("peer {peer} is back after {} of silence", Elapsed(downtime_ms));
             }
         }
     }
 
-    async fn carry_out(&mut self, effect: Effect, writer: &mut ImportWriter) -> Result<(), End> {
+    async fn apply_effect(
+        &mut self,
+        effect: Effect,
+        writer: &mut ImportWriter,
+    ) -> Result<(), StreamEnd> {
         match effect {
-            Effect::Import(ticket, request) => writer.take(ticket, request),
+            Effect::Import(ticket, request) => writer.enqueue(ticket, request),
             Effect::Terminated => {
                 tracing::info!(peer_name = %self.peer_name, "peer deleted the peering");
                 self.terminate().await?;
             }
             Effect::HalfClose => self.outbound = None,
-            Effect::Ended => return Err(End::Done { heard: false }),
+            Effect::Ended => return Err(StreamEnd::Done { peer_notified: false }),
             Effect::Fail { code, message } => {
                 return Err(self.fail(Status::new(Code::from_i32(code.number()), message)));
             }
@@ -252,15 +258,15 @@ impl Pump {
     }
 
     /// Commits the peer's termination of the peering. The stream is paused meanwhile.
-    async fn terminate(&self) -> Result<(), End> {
+    async fn terminate(&self) -> Result<(), StreamEnd> {
         let mut termination = Termination::new(self.id.clone(), self.epoch);
         loop {
             let result = tokio::select! {
-                result = committed(self.peerings.clone(), termination.next_write()) => result,
-                () = self.peerings.tasks.stopping() => return Err(End::Replaced),
+                result = commit_after_delay(self.peerings.clone(), termination.next_write()) => result,
+                () = self.peerings.tasks.stopping() => return Err(StreamEnd::Replaced),
             };
             let error = result.as_ref().err().map(ToString::to_string);
-            match termination.written(result) {
+            match termination.on_write_result(result) {
                 Ok(true) => return Ok(()),
                 Ok(false) if termination.next_write().wait.is_zero() => {
                     tracing::warn!(
@@ -276,7 +282,7 @@ impl Pump {
 
     /// Sends frames while the queue has capacity. Returns whether any were sent and whether the
     /// queue is full.
-    fn transmit(&mut self) -> Result<(bool, bool), End> {
+    fn transmit(&mut self) -> Result<(bool, bool), StreamEnd> {
         let mut sent = false;
         while let Some(outbound) = &self.outbound {
             let permit = match outbound.try_reserve() {
@@ -297,7 +303,7 @@ impl Pump {
 
     fn exports_changed(&self, change: &Change) -> Event {
         Event::ExportsChanged(match change {
-            Change::Batch(batch) => ExportsChanged::of(
+            Change::Batch(batch) => ExportsChanged::from_affected(
                 &self.partition,
                 batch.store.index(),
                 Affected::by(&batch.store, &self.partition, &batch.touched),
@@ -311,7 +317,7 @@ impl Pump {
     }
 
     /// Ends the stream with a status for both sides.
-    fn fail(&self, status: Status) -> End {
+    fn fail(&self, status: Status) -> StreamEnd {
         if let Some(outbound) = &self.outbound {
             // The peer may not be reading; the stream ends regardless.
             let _ = outbound.try_send(Err(status.clone()));
@@ -319,21 +325,24 @@ impl Pump {
         Self::broken(status)
     }
 
-    const fn broken(status: Status) -> End {
-        End::Broken { status }
+    const fn broken(status: Status) -> StreamEnd {
+        StreamEnd::Broken { status }
     }
 }
 
 /// Commits a command after the attempt's delay.
-async fn committed(peerings: PeeringManager, attempt: WriteAttempt) -> Result<(), WriteError> {
+async fn commit_after_delay(
+    peerings: PeeringManager,
+    attempt: WriteAttempt,
+) -> Result<(), WriteError> {
     if !attempt.wait.is_zero() {
         rt::sleep(attempt.wait).await;
     }
     match peerings.replica.command(attempt.command).await {
         Ok(_) => Ok(()),
-        Err(RpcError::Rejected(refusal)) => Err(WriteError::Refused(refusal)),
+        Err(RpcError::Rejected(rejection)) => Err(WriteError::Rejected(rejection)),
         Err(RpcError::TooLarge(text)) => Err(WriteError::TooLarge(text)),
-        Err(error) => Err(WriteError::Unable(error.to_string())),
+        Err(error) => Err(WriteError::Transient(error.to_string())),
     }
 }
 
@@ -352,7 +361,7 @@ async fn sleep_until(at: Option<Instant>) {
 }
 
 /// Waits until the send queue has capacity or is closed.
-async fn room(outbound: Option<&Outbound>) {
+async fn wait_for_capacity(outbound: Option<&Outbound>) {
     if let Some(outbound) = outbound {
         drop(outbound.reserve().await);
     }

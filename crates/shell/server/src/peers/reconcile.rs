@@ -9,34 +9,34 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     PeeringManager,
-    dialer::{Dial, keep_dialing},
+    dialer::{DialConfig, dial_loop},
     streams::Control,
 };
 use crate::tasks::Term;
 
 /// Tables whose changes wake this task.
-const PEERING_ROWS: [TableId; 3] = [TableId::Peerings, TableId::Secrets, TableId::Farewells];
+const WATCHED_TABLES: [TableId; 3] = [TableId::Peerings, TableId::Secrets, TableId::Farewells];
 
 /// A running dial loop and its parameters.
-struct Dialing {
-    dial: Dial,
+struct DialLoop {
+    dial: DialConfig,
     stop: CancellationToken,
 }
 
 /// Runs until this server loses leadership.
-pub(super) async fn keep_peerings(peerings: &PeeringManager, term: &Term) {
-    let mut changes = peerings.replica.consensus().subscribe_to(&PEERING_ROWS);
-    let mut dialing: BTreeMap<Str, Dialing> = BTreeMap::new();
+pub(super) async fn reconcile_peerings(peerings: &PeeringManager, term: &Term) {
+    let mut changes = peerings.replica.consensus().subscribe_to(&WATCHED_TABLES);
+    let mut dialing: BTreeMap<Str, DialLoop> = BTreeMap::new();
     loop {
         let store = peerings.replica.store();
         if peerings.peering_enabled() {
             dial_peers(peerings, &store, &mut dialing, term);
         }
         let is_clean = clean_up(peerings, &store).await;
-        peerings.streams.forget_unless(|id| peerings.replica.store().peering_with_id(id).is_some());
+        peerings.streams.retain(|id| peerings.replica.store().peering_with_id(id).is_some());
         tokio::select! {
-            goes_on = term.next_change(&mut changes, !is_clean) => {
-                if !goes_on {
+            is_leader = term.next_change(&mut changes, !is_clean) => {
+                if !is_leader {
                     return;
                 }
             }
@@ -48,17 +48,17 @@ pub(super) async fn keep_peerings(peerings: &PeeringManager, term: &Term) {
 fn dial_peers(
     peerings: &PeeringManager,
     store: &Store,
-    dialing: &mut BTreeMap<Str, Dialing>,
+    dialing: &mut BTreeMap<Str, DialLoop>,
     term: &Term,
 ) {
-    let wanted = Dial::all(store);
+    let desired = DialConfig::all(store);
     dialing.retain(|id, running| {
         if running.stop.is_cancelled() {
             return false;
         }
         // A row change does not close a running stream, because a new one would resend the same
         // data. A loop without a stream is restarted with the new row.
-        let keep = match wanted.get(id) {
+        let keep = match desired.get(id) {
             Some(dial) => *dial == running.dial || peerings.streams.is_running(id),
             None => peerings.streams.is_running(id),
         };
@@ -67,15 +67,15 @@ fn dial_peers(
         }
         keep
     });
-    for (id, dial) in wanted {
+    for (id, dial) in desired {
         dialing.entry(id).or_insert_with(|| {
             let stop = term.child_token();
             let (owned, token, next) = (peerings.clone(), stop.clone(), dial.clone());
             peerings.tasks.spawn(async move {
-                let _ended = Ended { peerings: owned.clone(), token: token.clone() };
-                Box::pin(keep_dialing(&owned, next, &token)).await;
+                let _guard = DialLoopGuard { peerings: owned.clone(), token: token.clone() };
+                Box::pin(dial_loop(&owned, next, &token)).await;
             });
-            Dialing { dial, stop }
+            DialLoop { dial, stop }
         });
     }
 }
@@ -84,7 +84,7 @@ fn dial_peers(
 async fn clean_up(peerings: &PeeringManager, store: &Store) -> bool {
     for id in peerings.streams.running() {
         if store.peering_with_id(&id).is_none_or(|row| !row.peering.state.is_live()) {
-            peerings.streams.tell(&id, Control::Delete);
+            peerings.streams.send_control(&id, Control::Delete);
         }
     }
     let mut is_clean = true;
@@ -100,14 +100,14 @@ async fn clean_up(peerings: &PeeringManager, store: &Store) -> bool {
 
 /// Wakes the reconciler when a dial loop exits for any reason, so that it is restarted if still
 /// needed.
-struct Ended {
+struct DialLoopGuard {
     peerings: PeeringManager,
     token: CancellationToken,
 }
 
-impl Drop for Ended {
+impl Drop for DialLoopGuard {
     fn drop(&mut self) {
         self.token.cancel();
-        self.peerings.streams.nudge();
+        self.peerings.streams.wake_reconciler();
     }
 }

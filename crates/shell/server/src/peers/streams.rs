@@ -11,7 +11,7 @@ use std::{
 
 use model::{Str, peering::Finding};
 use parking_lot::{Mutex, MutexGuard};
-use peering::{Arrival, LinkStatus, StreamRecord};
+use peering::{ConnectEvent, LinkStatus, StreamRecord};
 use raft::rt::{
     self, Instant,
     channel::{Notify, mpsc, watch},
@@ -48,19 +48,19 @@ struct StreamEntry {
     /// Last failure at each address since the last stream, oldest first.
     dial_failures: Vec<DialFailure>,
     /// Total number of failed dial attempts.
-    failed: u64,
+    failed_dials: u64,
     /// Wakes the dial loop from its backoff.
     redial: Arc<Notify>,
     /// The epoch of the running stream, and its control queue.
     running: Option<(u64, mpsc::Sender<Control>)>,
     /// Epoch of a stream to a cluster that is no longer the peer. Its status is ignored.
-    disowned: Option<u64>,
+    ignored_epoch: Option<u64>,
 }
 
 /// Capacity of a stream's control queue.
-const CONTROLS: usize = 4;
+const CONTROL_QUEUE_CAPACITY: usize = 4;
 /// Control queue slots reserved for `Delete` and `Replaced`; `AskForProof` may not use them.
-const FOR_ORDERS: usize = 2;
+const RESERVED_CONTROL_SLOTS: usize = 2;
 
 /// This leader's streams, keyed by local peering ID. Not persisted.
 #[derive(Debug, Default)]
@@ -68,49 +68,49 @@ pub(crate) struct Registry {
     entries: Mutex<BTreeMap<Str, StreamEntry>>,
     changed: Notify,
     /// Incremented whenever stream status visible to readers changes.
-    told: watch::Sender<u64>,
+    version: watch::Sender<u64>,
     /// Sequence number of the last proof request, across all peers.
-    questions: AtomicU64,
+    last_proof_request: AtomicU64,
 }
 
 /// Maximum age of cached stream status. A peer can become failing through silence alone, without
 /// any event.
-const GOOD_FOR: Duration = Duration::from_secs(5);
+const STATUS_TTL: Duration = Duration::from_secs(5);
 
 /// Delay before waking blocked readers, which coalesces the several status changes caused by one
 /// message. Imported rows wake their readers immediately.
-const GATHERED_FOR: Duration = Duration::from_millis(100);
+const DEBOUNCE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Detects changes of stream status since a result was computed.
 #[derive(Debug)]
-pub(crate) struct Seen {
-    told: watch::Receiver<u64>,
+pub(crate) struct StreamWatch {
+    version: watch::Receiver<u64>,
     until: Instant,
 }
 
-impl Seen {
+impl StreamWatch {
     /// Returns `true` if the observed status is still current.
     pub(crate) fn is_current(&self) -> bool {
-        !self.told.has_changed().unwrap_or(true) && rt::now() < self.until
+        !self.version.has_changed().unwrap_or(true) && rt::now() < self.until
     }
 
     /// Waits until the observed status may be outdated.
     pub(crate) async fn changed(&self) {
-        let mut told = self.told.clone();
-        if let Ok(Ok(())) = rt::timeout_at(self.until, told.changed()).await {
-            rt::sleep(GATHERED_FOR).await;
+        let mut version = self.version.clone();
+        if let Ok(Ok(())) = rt::timeout_at(self.until, version.changed()).await {
+            rt::sleep(DEBOUNCE_INTERVAL).await;
         }
     }
 }
 
 impl Registry {
     /// Returns a watch that starts at the current status.
-    pub(crate) fn seen(&self) -> Seen {
-        Seen { told: self.told.subscribe(), until: rt::now() + GOOD_FOR }
+    pub(crate) fn watch(&self) -> StreamWatch {
+        StreamWatch { version: self.version.subscribe(), until: rt::now() + STATUS_TTL }
     }
 
-    fn tell_readers(&self) {
-        self.told.send_modify(|number| *number = number.wrapping_add(1));
+    fn notify_readers(&self) {
+        self.version.send_modify(|number| *number = number.wrapping_add(1));
     }
 
     fn entries(&self) -> MutexGuard<'_, BTreeMap<Str, StreamEntry>> {
@@ -120,7 +120,7 @@ impl Registry {
     /// Registers a stream with this epoch. If another stream is running, the older of the two is
     /// sent `Replaced`.
     pub(crate) fn begin(&self, id: &Str, epoch: u64) -> mpsc::Receiver<Control> {
-        let (sender, receiver) = mpsc::channel(CONTROLS);
+        let (sender, receiver) = mpsc::channel(CONTROL_QUEUE_CAPACITY);
         let mut entries = self.entries();
         let entry = entries.entry(id.clone()).or_default();
         if entry.running.as_ref().is_some_and(|(newer, _)| *newer > epoch) {
@@ -130,7 +130,7 @@ impl Registry {
         }
         entry.dial_failures.clear();
         drop(entries);
-        self.tell_readers();
+        self.notify_readers();
         // Wake the reconciler: the peering may have been deleted since the epoch was committed.
         self.changed.notify_one();
         receiver
@@ -138,16 +138,16 @@ impl Registry {
 
     /// Records a stream's status, unless the stream was replaced. Returns an arrival on the peer's
     /// first message.
-    pub(crate) fn update(&self, id: &Str, epoch: u64, status: &LinkStatus) -> Option<Arrival> {
+    pub(crate) fn update(&self, id: &Str, epoch: u64, status: &LinkStatus) -> Option<ConnectEvent> {
         let mut entries = self.entries();
         let entry = entries.get_mut(id)?;
         let is_current = entry.running.as_ref().is_some_and(|(running, _)| *running == epoch);
-        if !is_current || entry.disowned == Some(epoch) {
+        if !is_current || entry.ignored_epoch == Some(epoch) {
             return None;
         }
         let arrival = entry.record.update(status);
         drop(entries);
-        self.tell_readers();
+        self.notify_readers();
         arrival
     }
 
@@ -157,11 +157,11 @@ impl Registry {
             && entry.running.as_ref().is_some_and(|(running, _)| *running == epoch)
         {
             entry.running = None;
-            if entry.disowned != Some(epoch) {
-                entry.record.ended(error, now);
+            if entry.ignored_epoch != Some(epoch) {
+                entry.record.on_stream_end(error, now);
             }
         }
-        self.tell_readers();
+        self.notify_readers();
         self.changed.notify_one();
     }
 
@@ -169,12 +169,12 @@ impl Registry {
     pub(crate) fn dial_failed(&self, id: &Str, failure: DialFailure, now: u64) {
         let mut entries = self.entries();
         let entry = entries.entry(id.clone()).or_default();
-        entry.dial_failures.retain(|one| one.address != failure.address);
+        entry.dial_failures.retain(|previous| previous.address != failure.address);
         entry.dial_failures.push(failure);
-        entry.failed += 1;
-        entry.record.missed(now);
+        entry.failed_dials += 1;
+        entry.record.mark_down(now);
         drop(entries);
-        self.tell_readers();
+        self.notify_readers();
     }
 
     /// Returns the last failure at each address since the last stream.
@@ -184,7 +184,7 @@ impl Registry {
 
     /// Returns the total number of failed dial attempts.
     pub(crate) fn failed_dials(&self, id: &str) -> u64 {
-        self.entries().get(id).map_or(0, |entry| entry.failed)
+        self.entries().get(id).map_or(0, |entry| entry.failed_dials)
     }
 
     /// Returns the signal that wakes this peering's dial loop from its backoff.
@@ -194,21 +194,21 @@ impl Registry {
 
     /// Sends a control message to a peering's stream. Returns `false` if none is running or its
     /// queue is full.
-    pub(crate) fn tell(&self, id: &str, control: Control) -> bool {
+    pub(crate) fn send_control(&self, id: &str, control: Control) -> bool {
         let entries = self.entries();
         let running = entries.get(id).and_then(|entry| entry.running.as_ref());
         running.is_some_and(|(_, sender)| {
-            let is_question = matches!(control, Control::AskForProof { .. });
-            let has_room = !is_question || sender.capacity() > FOR_ORDERS;
-            has_room && sender.try_send(control).is_ok()
+            let is_proof_request = matches!(control, Control::AskForProof { .. });
+            let has_capacity = !is_proof_request || sender.capacity() > RESERVED_CONTROL_SLOTS;
+            has_capacity && sender.try_send(control).is_ok()
         })
     }
 
     /// Requests a proof if a stream is running. Returns a sequence number; a proof with this or a
     /// higher number satisfies the request.
-    pub(crate) fn ask(&self, id: &str) -> u64 {
-        let number = self.questions.fetch_add(1, Ordering::Relaxed) + 1;
-        self.tell(id, Control::AskForProof { number });
+    pub(crate) fn request_proof(&self, id: &str) -> u64 {
+        let number = self.last_proof_request.fetch_add(1, Ordering::Relaxed) + 1;
+        self.send_control(id, Control::AskForProof { number });
         number
     }
 
@@ -221,22 +221,23 @@ impl Registry {
     pub(crate) fn record(&self, id: &str) -> Option<StreamRecord> {
         let entries = self.entries();
         let entry = entries.get(id)?;
-        let is_known = entry.running.is_some() || entry.failed > 0 || entry.record.link.is_some();
+        let is_known =
+            entry.running.is_some() || entry.failed_dials > 0 || entry.record.link.is_some();
         is_known.then(|| entry.record.clone())
     }
 
     /// Discards the peer's proofs and ignores further status from its stream, because the peering
     /// may now point to another cluster.
-    pub(crate) fn forget_proof(&self, id: &str) {
+    pub(crate) fn reset_proof(&self, id: &str) {
         if let Some(entry) = self.entries().get_mut(id) {
             entry.record = StreamRecord::default();
-            entry.disowned = entry.running.as_ref().map(|(epoch, _)| *epoch);
+            entry.ignored_epoch = entry.running.as_ref().map(|(epoch, _)| *epoch);
         }
     }
 
     /// Removes the entries of peerings that no longer exist, unless their stream is still running.
-    pub(crate) fn forget_unless(&self, is_there: impl Fn(&str) -> bool) {
-        self.entries().retain(|id, entry| entry.running.is_some() || is_there(id));
+    pub(crate) fn retain(&self, exists: impl Fn(&str) -> bool) {
+        self.entries().retain(|id, entry| entry.running.is_some() || exists(id));
     }
 
     /// Returns the IDs of the peerings with a running stream.
@@ -250,7 +251,7 @@ impl Registry {
     }
 
     /// Wakes the task waiting in [`Self::changed`].
-    pub(crate) fn nudge(&self) {
+    pub(crate) fn wake_reconciler(&self) {
         self.changed.notify_one();
     }
 
@@ -263,14 +264,14 @@ impl Registry {
 
 #[cfg(test)]
 mod tests {
-    use peering::Verified;
+    use peering::VerifiedProof;
 
     use super::*;
 
     fn proved(at: u64) -> LinkStatus {
         LinkStatus {
-            last_heard_any: Some(at),
-            verified: Some(Verified { at, index: 9, answers: 0 }),
+            last_frame: Some(at),
+            verified: Some(VerifiedProof { at, index: 9, request_number: 0 }),
             ..LinkStatus::default()
         }
     }
@@ -281,7 +282,7 @@ mod tests {
         let _old = registry.begin(&id, 1);
         registry.update(&id, 1, &proved(1_000));
         assert!(registry.record("id").unwrap().verified.is_some());
-        registry.forget_proof("id");
+        registry.reset_proof("id");
         // The old stream runs until it receives `Replaced`.
         registry.update(&id, 1, &proved(2_000));
         assert_eq!(registry.record("id"), Some(StreamRecord::default()));
@@ -293,24 +294,24 @@ mod tests {
     #[test]
     fn removes_entry_of_peering_deleted_during_stream_start() {
         let (registry, id) = (Registry::default(), Str::from("id"));
-        registry.forget_unless(|_| false);
+        registry.retain(|_| false);
         let _control = registry.begin(&id, 1);
-        registry.forget_unless(|_| false);
+        registry.retain(|_| false);
         assert!(registry.is_running("id"));
         registry.end(&id, 1, None, 0);
-        registry.forget_unless(|_| false);
+        registry.retain(|_| false);
         assert_eq!(registry.record("id"), None);
     }
 
     #[tokio::test(start_paused = true)]
     async fn watch_expires_on_change_or_timeout() {
         let (registry, id) = (Registry::default(), Str::from("id"));
-        let before = registry.seen();
+        let before = registry.watch();
         assert!(before.is_current());
         let _control = registry.begin(&id, 1);
         before.changed().await;
         assert!(!before.is_current());
-        let silent = registry.seen();
+        let silent = registry.watch();
         silent.changed().await;
         assert!(!silent.is_current(), "the watch expires without an event");
     }
@@ -319,8 +320,8 @@ mod tests {
     fn proof_requests_leave_capacity_for_delete() {
         let (registry, id) = (Registry::default(), Str::from("id"));
         let mut control = registry.begin(&id, 1);
-        assert_eq!((1..=100).map(|_| registry.ask("id")).last(), Some(100));
-        assert!(registry.tell("id", Control::Delete));
+        assert_eq!((1..=100).map(|_| registry.request_proof("id")).last(), Some(100));
+        assert!(registry.send_control("id", Control::Delete));
         let mut last = control.try_recv();
         while let Ok(next) = control.try_recv() {
             last = Ok(next);

@@ -10,7 +10,7 @@ use raft::{
 };
 
 use super::filtered_results::FilteredResults;
-use crate::peers::Seen;
+use crate::peers::StreamWatch;
 
 /// Maximum number of encodings cached per result. The first ones stay.
 const MAX_ENCODINGS: usize = 8;
@@ -66,7 +66,7 @@ impl<T> CachedResult<T> {
     where
         T: Clone,
     {
-        Arc::try_unwrap(self).map_or_else(|shared| shared.value.clone(), |own| own.value)
+        Arc::try_unwrap(self).map_or_else(|shared| shared.value.clone(), |owned| owned.value)
     }
 
     /// The index of the last change to the rows read; never 0.
@@ -122,11 +122,15 @@ pub(crate) struct ResultWatch {
     index: u64,
     registration: Registration,
     /// `None` unless the result includes the status of peering streams.
-    streams: Option<Seen>,
+    streams: Option<StreamWatch>,
 }
 
 impl ResultWatch {
-    pub(crate) const fn new(index: u64, registration: Registration, streams: Option<Seen>) -> Self {
+    pub(crate) const fn new(
+        index: u64,
+        registration: Registration,
+        streams: Option<StreamWatch>,
+    ) -> Self {
         Self { index, registration, streams }
     }
 
@@ -135,7 +139,8 @@ impl ResultWatch {
     }
 
     fn is_current(&self) -> bool {
-        !self.registration.has_changed() && self.streams.as_ref().is_none_or(Seen::is_current)
+        !self.registration.has_changed()
+            && self.streams.as_ref().is_none_or(StreamWatch::is_current)
     }
 
     pub(crate) async fn changed(&self) {

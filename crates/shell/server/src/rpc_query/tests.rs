@@ -125,7 +125,7 @@ fn check_catalog(c: &mut Checker) {
 
 fn check_mesh(c: &mut Checker) {
     let peer = || Str::from("beta");
-    c.check(IntentionsTo { services: vec![Service::plain("web")] });
+    c.check(IntentionsTo { services: vec![Service::in_default_tenancy("web")] });
     c.check(ExportedServices { partition: default() });
     c.check(ExportedToPeer { partition: default(), peer: peer() });
     c.check(ServiceExportList { tenancy: tenancy(), name: "".into(), is_exact: false });
@@ -137,13 +137,13 @@ fn check_mesh(c: &mut Checker) {
     c.check(VirtualAddressGet { scope: scope(), namespace: default(), service: "shop".into() });
     let service = ServiceId { tenancy: tenancy(), name: "shop".into() };
     c.check(ChainRequest { service, datacenter: "dc1".into(), overrides: Overrides::default() });
-    c.check(mesh::CallersQuery { service: Service::plain("web") });
-    let who = mesh::Who::Registered {
+    c.check(mesh::CallersQuery { service: Service::in_default_tenancy("web") });
+    let proxy = mesh::ProxyRef::Registered {
         tenancy: tenancy(),
         node: "node-1".into(),
         id: "web-sidecar-proxy".into(),
     };
-    c.check(mesh::Question { who, default: mesh::DefaultPolicy::Set(false) });
+    c.check(mesh::PlanQuery { proxy, default: mesh::DefaultPolicy::Set(false) });
 }
 
 fn check_acls(c: &mut Checker) {

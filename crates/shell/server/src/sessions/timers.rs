@@ -9,7 +9,7 @@ use raft::rt::Instant;
 use state::{Key, Store, TableId, Touched};
 
 /// Factor applied to a session's TTL, to tolerate late renewals.
-const GRACE: u32 = 2;
+const TTL_MULTIPLIER: u32 = 2;
 
 /// Expiry deadlines of all sessions with a TTL.
 #[derive(Debug, Default)]
@@ -19,11 +19,11 @@ pub(crate) struct SessionTimers {
 
 #[derive(Debug, Default)]
 struct Timers {
-    ends: BTreeMap<Key, Instant>,
+    deadlines: BTreeMap<Key, Instant>,
     /// The deadlines in order, earliest first.
     queue: BTreeSet<(Instant, Key)>,
     /// Sessions whose expiry is being committed. They can no longer be renewed.
-    ending: BTreeSet<Key>,
+    expiring: BTreeSet<Key>,
 }
 
 impl SessionTimers {
@@ -36,16 +36,20 @@ impl SessionTimers {
     /// Stops the timers of deleted sessions and starts timers for new ones.
     pub(crate) fn rescan(&self, store: &Store, now: Instant) {
         let mut timers = self.lock();
-        let gone: Vec<Key> =
-            timers.ends.keys().filter(|key| store.session_at(key).is_none()).cloned().collect();
-        gone.iter().for_each(|key| timers.stop(key));
+        let removed: Vec<Key> = timers
+            .deadlines
+            .keys()
+            .filter(|key| store.session_at(key).is_none())
+            .cloned()
+            .collect();
+        removed.iter().for_each(|key| timers.stop(key));
         for (key, session) in store.sessions() {
             timers.begin(key, session, now);
         }
     }
 
     /// Like [`Self::rescan`], but only for the touched rows.
-    pub(crate) fn follow(&self, store: &Store, touched: &[Touched], now: Instant) {
+    pub(crate) fn apply_changes(&self, store: &Store, touched: &[Touched], now: Instant) {
         for Touched { key, .. } in touched.iter().filter(|row| row.table == TableId::Sessions) {
             match store.session_at(key) {
                 Some(session) => self.lock().begin(key, session, now),
@@ -57,7 +61,7 @@ impl SessionTimers {
     /// Resets a session's timer. Returns `false` if the session is being expired.
     pub(crate) fn renew(&self, key: &Key, session: &Session, now: Instant) -> bool {
         let mut timers = self.lock();
-        if timers.ending.contains(key) {
+        if timers.expiring.contains(key) {
             return false;
         }
         timers.stop(key);
@@ -67,39 +71,39 @@ impl SessionTimers {
 
     /// Returns the number of running timers.
     pub(crate) fn count(&self) -> usize {
-        self.lock().ends.len()
+        self.lock().deadlines.len()
     }
 
     /// Returns the earliest deadline.
-    pub(crate) fn next(&self) -> Option<Instant> {
-        self.lock().queue.first().map(|(end, _)| *end)
+    pub(crate) fn next_deadline(&self) -> Option<Instant> {
+        self.lock().queue.first().map(|(deadline, _)| *deadline)
     }
 
-    /// Takes up to `most` expired sessions. The caller must pass them to [`Self::ended`]
+    /// Takes up to `limit` expired sessions. The caller must pass them to [`Self::finish_expiry`]
     /// afterwards.
-    pub(crate) fn take_over(&self, most: usize, now: Instant) -> Vec<Key> {
+    pub(crate) fn take_expired(&self, limit: usize, now: Instant) -> Vec<Key> {
         let mut timers = self.lock();
-        let over: Vec<Key> = timers
+        let expired: Vec<Key> = timers
             .queue
             .iter()
-            .take_while(|(end, _)| *end <= now)
-            .take(most)
+            .take_while(|(deadline, _)| *deadline <= now)
+            .take(limit)
             .map(|(_, key)| key.clone())
             .collect();
-        for key in &over {
+        for key in &expired {
             timers.stop(key);
-            timers.ending.insert(key.clone());
+            timers.expiring.insert(key.clone());
         }
-        over
+        expired
     }
 
-    /// Completes an expiry attempt. If it failed, `again` is the time to retry.
-    pub(crate) fn ended(&self, sessions: &[Key], again: Option<Instant>) {
+    /// Completes an expiry attempt. If it failed, `retry_at` is the time to retry.
+    pub(crate) fn finish_expiry(&self, sessions: &[Key], retry_at: Option<Instant>) {
         let mut timers = self.lock();
         for key in sessions {
-            timers.ending.remove(key);
-            if let Some(again) = again {
-                timers.set(key, again);
+            timers.expiring.remove(key);
+            if let Some(retry_at) = retry_at {
+                timers.set(key, retry_at);
             }
         }
     }
@@ -112,22 +116,22 @@ impl SessionTimers {
 impl Timers {
     fn begin(&mut self, key: &Key, session: &Session, now: Instant) {
         if let Some(ttl) = session.ttl()
-            && !self.ends.contains_key(key)
-            && !self.ending.contains(key)
+            && !self.deadlines.contains_key(key)
+            && !self.expiring.contains(key)
         {
-            self.set(key, now + ttl * GRACE);
+            self.set(key, now + ttl * TTL_MULTIPLIER);
         }
     }
 
-    fn set(&mut self, key: &Key, end: Instant) {
+    fn set(&mut self, key: &Key, deadline: Instant) {
         self.stop(key);
-        self.ends.insert(key.clone(), end);
-        self.queue.insert((end, key.clone()));
+        self.deadlines.insert(key.clone(), deadline);
+        self.queue.insert((deadline, key.clone()));
     }
 
     fn stop(&mut self, key: &Key) {
-        if let Some(end) = self.ends.remove(key) {
-            self.queue.remove(&(end, key.clone()));
+        if let Some(deadline) = self.deadlines.remove(key) {
+            self.queue.remove(&(deadline, key.clone()));
         }
     }
 }
@@ -151,7 +155,7 @@ mod tests {
         let request_id = RequestId(index, 1);
         let envelope = Envelope { format: FORMAT, now: 1, request_id, command };
         let applied = store.apply(index, &envelope);
-        timers.follow(store, &applied.touched, now);
+        timers.apply_changes(store, &applied.touched, now);
     }
 
     /// Returns a store with one session with a 10 s TTL and one without a TTL.
@@ -171,15 +175,15 @@ mod tests {
     fn session_expires_two_ttls_after_last_renewal() {
         let (timers, start) = (SessionTimers::default(), rt::now());
         let store = store(&timers, start);
-        assert_eq!(timers.next(), Some(start + 2 * TTL));
+        assert_eq!(timers.next_deadline(), Some(start + 2 * TTL));
         let (key, session) = store.sessions().next().unwrap();
         assert!(timers.renew(key, session, start + TTL));
-        assert_eq!(timers.take_over(9, start + 2 * TTL), []);
-        let end = start + 3 * TTL;
-        assert_eq!(timers.take_over(9, end), std::slice::from_ref(key));
-        assert!(!timers.renew(key, session, end), "it is being ended");
-        timers.ended(std::slice::from_ref(key), Some(end + TTL));
-        assert_eq!(timers.next(), Some(end + TTL), "the expiry is retried");
+        assert_eq!(timers.take_expired(9, start + 2 * TTL), []);
+        let deadline = start + 3 * TTL;
+        assert_eq!(timers.take_expired(9, deadline), std::slice::from_ref(key));
+        assert!(!timers.renew(key, session, deadline), "it is being ended");
+        timers.finish_expiry(std::slice::from_ref(key), Some(deadline + TTL));
+        assert_eq!(timers.next_deadline(), Some(deadline + TTL), "the expiry is retried");
     }
 
     #[test]
@@ -187,13 +191,13 @@ mod tests {
         let (timers, start) = (SessionTimers::default(), rt::now());
         let mut store = store(&timers, start);
         timers.rescan(&store, start + TTL);
-        assert_eq!(timers.next(), Some(start + 2 * TTL), "a rescan keeps running timers");
+        assert_eq!(timers.next_deadline(), Some(start + 2 * TTL), "a rescan keeps running timers");
         timers.restart(&store, start + TTL);
-        assert_eq!(timers.next(), Some(start + 3 * TTL));
+        assert_eq!(timers.next_deadline(), Some(start + 3 * TTL));
         let tenancy = json!({"partition": "default", "namespace": "default"});
         let destroy = json!({"SessionDestroy": {"tenancy": tenancy, "id": "a"}});
         apply(&mut store, &timers, start, destroy);
-        assert_eq!(timers.next(), None);
+        assert_eq!(timers.next_deadline(), None);
     }
 
     #[test]
@@ -204,8 +208,8 @@ mod tests {
             let session = json!({"ID": format!("c{id}"), "Node": "n", "TTL": "10s"});
             apply(&mut store, &timers, start, json!({"SessionCreate": session}));
         }
-        let end = start + 2 * TTL;
-        let taken = [4, 4, 4, 4].map(|most| timers.take_over(most, end).len());
+        let deadline = start + 2 * TTL;
+        let taken = [4, 4, 4, 4].map(|limit| timers.take_expired(limit, deadline).len());
         assert_eq!(taken, [4, 4, 2, 0]);
     }
 }

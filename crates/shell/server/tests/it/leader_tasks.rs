@@ -60,7 +60,7 @@ fn options(directory: &Path, node_id: &str, acl: AclSettings) -> ServerOptions {
         cluster_id: None,
         ca: CaSettings::default(),
         autopilot: Default::default(),
-        hold: Duration::from_secs(7),
+        rpc_hold_timeout: Duration::from_secs(7),
         acl,
         peering: PeeringSwitch::On,
         connect: true,
@@ -81,19 +81,19 @@ fn node_id(server: &Server) -> Option<String> {
 }
 
 /// Polls, with a deadline.
-async fn until(what: &str, is_true: impl Fn() -> bool) {
+async fn wait_until(description: &str, condition: impl Fn() -> bool) {
     let waited = async {
-        while !is_true() {
+        while !condition() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(30), waited).await.expect(what);
+    tokio::time::timeout(Duration::from_secs(30), waited).await.expect(description);
 }
 
-/// Advances the virtual clock by `span`.
-async fn pass(span: Duration) {
+/// Advances the virtual clock by `duration`.
+async fn advance_time(duration: Duration) {
     tokio::time::pause();
-    tokio::time::advance(span).await;
+    tokio::time::advance(duration).await;
     tokio::time::resume();
 }
 
@@ -101,12 +101,12 @@ async fn pass(span: Duration) {
 async fn retries_failed_self_registration() {
     let directory = tempfile::tempdir().unwrap();
     let server = started(directory.path(), FIRST).await;
-    until("the server registers itself", || node_id(&server).is_some()).await;
+    wait_until("the server registers itself", || node_id(&server).is_some()).await;
     server.shutdown().await;
     drop(server);
 
     let server = started(directory.path(), SECOND).await;
-    until("it has its certificate", || server.certificate().is_ready()).await;
+    wait_until("it has its certificate", || server.certificate().is_ready()).await;
     assert_eq!(node_id(&server).as_deref(), Some(FIRST), "the name is taken");
     let command = Command::Deregister(Deregistration {
         scope: Scope::default(),
@@ -116,8 +116,8 @@ async fn retries_failed_self_registration() {
         check_id: "".into(),
     });
     server.cluster().command(&Caller::Server, command).await.unwrap();
-    pass(Duration::from_secs(60)).await;
-    until("it is registered", || node_id(&server).as_deref() == Some(SECOND)).await;
+    advance_time(Duration::from_secs(60)).await;
+    wait_until("it is registered", || node_id(&server).as_deref() == Some(SECOND)).await;
     server.shutdown().await;
 }
 
@@ -126,23 +126,23 @@ async fn expires_only_unrenewed_sessions() {
     let directory = tempfile::tempdir().unwrap();
     let server = started(directory.path(), FIRST).await;
     // Leader tasks start only after the certificate is issued.
-    until("it has its certificate", || server.certificate().is_ready()).await;
+    wait_until("it has its certificate", || server.certificate().is_ready()).await;
     let (client, tenancy) = (server.cluster(), model::Tenancy::default());
     let mut ids = Vec::new();
     for _ in 0..2 {
-        let wanted = serde_json::json!({"ID": "", "Node": "n", "TTL": "10s"});
-        let wanted = CreateSession(serde_json::from_value(wanted).unwrap());
-        ids.push(client.operate(&Caller::Server, wanted).await.unwrap());
+        let params = serde_json::json!({"ID": "", "Node": "n", "TTL": "10s"});
+        let params = CreateSession(serde_json::from_value(params).unwrap());
+        ids.push(client.operate(&Caller::Server, params).await.unwrap());
     }
-    let is_there = |id: &model::Str| server.store().session(&tenancy, id).is_some();
-    pass(Duration::from_secs(15)).await;
-    let wanted = RenewSession { tenancy: tenancy.clone(), id: ids[0].clone() };
-    assert!(client.operate(&Caller::Server, wanted).await.unwrap().is_some());
-    pass(Duration::from_secs(6)).await;
-    until("the other one ends", || !is_there(&ids[1])).await;
-    assert!(is_there(&ids[0]));
-    pass(Duration::from_secs(15)).await;
-    until("it ends too", || !is_there(&ids[0])).await;
+    let exists = |id: &model::Str| server.store().session(&tenancy, id).is_some();
+    advance_time(Duration::from_secs(15)).await;
+    let params = RenewSession { tenancy: tenancy.clone(), id: ids[0].clone() };
+    assert!(client.operate(&Caller::Server, params).await.unwrap().is_some());
+    advance_time(Duration::from_secs(6)).await;
+    wait_until("the other one ends", || !exists(&ids[1])).await;
+    assert!(exists(&ids[0]));
+    advance_time(Duration::from_secs(15)).await;
+    wait_until("it ends too", || !exists(&ids[0])).await;
     server.shutdown().await;
 }
 
@@ -159,7 +159,7 @@ async fn authorizes_against_latest_write_after_crash() {
         SetPreparedQuery(serde_json::from_value(query).unwrap())
     };
     let server = started_with(first.path(), FIRST, acl()).await;
-    until("it has its certificate", || server.certificate().is_ready()).await;
+    wait_until("it has its certificate", || server.certificate().is_ready()).await;
     let mut id = "".into();
     // A write is recorded as committed only by the next one.
     for number in 0..20 {
@@ -178,11 +178,10 @@ async fn authorizes_against_latest_write_after_crash() {
 }
 
 #[tokio::test]
-async fn restored_node_expires_after_a_day_across_restart()
-{
+async fn restored_node_expires_after_a_day_across_restart() {
     let directory = tempfile::tempdir().unwrap();
     let server = started(directory.path(), FIRST).await;
-    until("it has its certificate", || server.certificate().is_ready()).await;
+    wait_until("it has its certificate", || server.certificate().is_ready()).await;
     let register = serde_json::json!({"Register": {
         "scope": {"partition": "default", "peer": ""}, "skip_node_update": false,
         "node": {"Node": "away", "Address": "10.0.0.1"}, "service": {"ID": "web", "Service": "web"},
@@ -193,20 +192,20 @@ async fn restored_node_expires_after_a_day_across_restart()
     let saved =
         client.save_archive(&Caller::Server, SaveArchive { is_stale: false }).await.unwrap();
     let chunks: Vec<_> = futures_util::TryStreamExt::try_collect(saved.chunks).await.unwrap();
-    let remarks = restore(&client, chunks.concat()).await.unwrap();
-    let remark = "1 node of another agent: kept with all services until ";
-    assert!(remarks.len() == 1 && remarks[0].starts_with(remark), "{remarks:?}");
+    let warnings = restore(&client, chunks.concat()).await.unwrap();
+    let warning = "1 node of another agent: kept with all services until ";
+    assert!(warnings.len() == 1 && warnings[0].starts_with(warning), "{warnings:?}");
     server.shutdown().await;
     drop((client, server));
 
     let server = started(directory.path(), FIRST).await;
-    until("it has its certificate", || server.certificate().is_ready()).await;
-    let end = || state::awaited_nodes::next_node_end(&server.store());
-    pass(Duration::from_secs(23 * 3_600)).await;
+    wait_until("it has its certificate", || server.certificate().is_ready()).await;
+    let end = || state::awaited_nodes::next_node_deadline(&server.store());
+    advance_time(Duration::from_secs(23 * 3_600)).await;
     server.cluster().command(&Caller::Server, Command::NodesExpire).await.unwrap();
     assert!(end().is_some(), "the grace period has not elapsed");
-    pass(Duration::from_secs(3_600)).await;
-    until("the node is removed", || end().is_none()).await;
+    advance_time(Duration::from_secs(3_600)).await;
+    wait_until("the node is removed", || end().is_none()).await;
     let query = query::NodeServices {
         scope: Scope::default(),
         namespace: default_name(),

@@ -9,7 +9,7 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 
 /// Returns a valid value that differs from the current one.
-fn another(path: &str, kind: Kind, now: Option<&Value>) -> Value {
+fn different_value(path: &str, kind: Kind, current: Option<&Value>) -> Value {
     match path {
         "log_level" => json!("trace"),
         "skip_leave_on_interrupt" => json!(false),
@@ -44,7 +44,7 @@ fn another(path: &str, kind: Kind, now: Option<&Value>) -> Value {
             json!("10.9.8.7")
         }
         _ => match kind {
-            Kind::Bool => json!(!now.and_then(Value::as_bool).unwrap_or(false)),
+            Kind::Bool => json!(!current.and_then(Value::as_bool).unwrap_or(false)),
             Kind::Int | Kind::Port => json!(1234),
             Kind::Float => json!(0.5),
             Kind::String | Kind::Secret | Kind::Any => json!("other"),
@@ -68,24 +68,27 @@ fn base() -> Settings {
     )
 }
 
-fn meaning(settings: Settings) -> AgentConfig {
-    let mut config = AgentConfig::build(settings, &machine()).unwrap().0;
+fn effective_config(settings: Settings) -> AgentConfig {
+    let mut config = AgentConfig::build(settings, &test_environment()).unwrap().0;
     config.settings = Settings::new(false);
     config
 }
 
 #[test]
 fn every_supported_key_has_an_effect() {
-    let before = meaning(base());
-    for key in keys::all().filter(|key| key.support == Support::Now && key.into.is_empty()) {
+    let before = effective_config(base());
+    for key in keys::all().filter(|key| key.support == Support::Supported && key.into.is_empty()) {
         let mut changed = base();
-        let value =
-            another(key.path, key.kind, changed.get(key.path).map(|setting| &setting.value));
+        let value = different_value(
+            key.path,
+            key.kind,
+            changed.get(key.path).map(|setting| &setting.value),
+        );
         let setting =
             Setting { key, path: key.path.to_owned(), value, origin: Origin::Flag("test") };
         changed.overlay(Source { settings: vec![setting], warnings: vec![] });
         assert_ne!(
-            meaning(changed),
+            effective_config(changed),
             before,
             "{} is marked as supported but has no effect",
             key.path
@@ -115,7 +118,7 @@ proptest! {
         let (path, origin) = (key.path.to_owned(), Origin::Flag("test"));
         let setting = Setting { key, path, value, origin };
         changed.overlay(Source { settings: vec![setting], warnings: vec![] });
-        if let Err(error) = AgentConfig::build(changed, &machine()) {
+        if let Err(error) = AgentConfig::build(changed, &test_environment()) {
             prop_assert!(!error.to_string().is_empty());
         }
     }

@@ -6,7 +6,7 @@ use super::*;
 const CLIENT: &[&str] = &["-data-dir", "/d", "-bind", "10.0.0.1"];
 const DEV: &[&str] = &["-dev"];
 
-fn refused(flags: &[&str], hcl: &str) -> String {
+fn build_error(flags: &[&str], hcl: &str) -> String {
     match build(flags, hcl) {
         Err(error) => error.to_string(),
         Ok(_) => panic!("{hcl} was accepted"),
@@ -97,7 +97,7 @@ fn node_and_bootstrap_errors_match_consul() {
             "performance.raft_multiplier cannot be 20. Must be between 1 and 10",
         ),
     ];
-    check(cases);
+    assert_errors(cases);
 }
 
 #[test]
@@ -176,7 +176,7 @@ fn feature_errors_match_consul() {
             "connect.ca_provider \"vault\" is not supported by this version",
         ),
     ];
-    check(cases);
+    assert_errors(cases);
 }
 
 #[test]
@@ -253,19 +253,19 @@ fn address_errors_match_consul() {
             "Serf Advertise WAN address 127.0.0.1:1000 already configured for RPC Advertise",
         ),
     ];
-    check(cases);
+    assert_errors(cases);
 }
 
-fn check(cases: &[(&[&str], &str, &str)]) {
+fn assert_errors(cases: &[(&[&str], &str, &str)]) {
     for (flags, hcl, text) in cases {
-        let said = refused(flags, hcl);
-        assert!(said.starts_with(text), "{hcl}\n  actual:   {said}\n  expected: {text}");
+        let message = build_error(flags, hcl);
+        assert!(message.starts_with(text), "{hcl}\n  actual:   {message}\n  expected: {text}");
     }
 }
 
-fn on(machine_has: &str, hcl: &str) -> Result<(String, Vec<String>), String> {
+fn advertise_on_host(host_interfaces: &str, hcl: &str) -> Result<(String, Vec<String>), String> {
     let settings = settings(&["-data-dir", "/d"], Format::Hcl, hcl);
-    let environment = Environment { interfaces: interfaces(machine_has), ..machine() };
+    let environment = Environment { interfaces: interfaces(host_interfaces), ..test_environment() };
     let (config, warnings) =
         AgentConfig::build(settings, &environment).map_err(|error| error.to_string())?;
     let warnings = warnings.iter().map(ToString::to_string).collect();
@@ -274,7 +274,7 @@ fn on(machine_has: &str, hcl: &str) -> Result<(String, Vec<String>), String> {
 
 #[test]
 fn detects_advertise_addr_and_lists_alternatives() {
-    let advertised = |machine: &str| on(machine, "");
+    let advertised = |machine: &str| advertise_on_host(machine, "");
     assert_eq!(advertised(""), Err("No private IPv4 address found".into()));
     assert_eq!(advertised("lo 127.0.0.1/8"), Ok(("127.0.0.1".into(), vec![])));
     assert_eq!(
@@ -296,7 +296,7 @@ fn detects_advertise_addr_and_lists_alternatives() {
 #[test]
 fn resolves_templates_in_all_address_settings() {
     const MACHINE: &str = "lo 127.0.0.1/8\neth0 10.0.0.9/24 default\neth1 203.0.114.5/24";
-    let template = |found: &str| format!("{{{{ GetInterfaceIP \\\"{found}\\\" }}}}");
+    let template = |interface: &str| format!("{{{{ GetInterfaceIP \\\"{interface}\\\" }}}}");
     let settings = settings(
         &["-data-dir", "/d"],
         Format::Hcl,
@@ -307,12 +307,12 @@ fn resolves_templates_in_all_address_settings() {
             template("eth1")
         ),
     );
-    let environment = Environment { interfaces: interfaces(MACHINE), ..machine() };
+    let environment = Environment { interfaces: interfaces(MACHINE), ..test_environment() };
     let (config, warnings) = AgentConfig::build(settings, &environment).unwrap();
     assert!(matches!(warnings[..], [Warning::OpenApi { .. }]), "{warnings:?}");
     assert_eq!(config.cluster.rpc_bind.to_string(), "10.0.0.9:8300");
     assert_eq!(config.cluster.advertise_wan.to_string(), "203.0.114.5");
-    assert_eq!(tcp(&config.listeners.http), ["127.0.0.1:8500", "10.0.0.9:8500"]);
+    assert_eq!(addr_strings(&config.listeners.http), ["127.0.0.1:8500", "10.0.0.9:8500"]);
     assert_eq!(config.listeners.dns[0].to_string(), "203.0.114.5:8600");
     assert_eq!(config.dns.recursors[0].to_string(), "10.0.0.2:53");
 }
@@ -321,29 +321,39 @@ fn resolves_templates_in_all_address_settings() {
 fn template_must_yield_required_number_of_addresses() {
     const MACHINE: &str = "eth0 10.0.0.9/24 default\neth1 10.1.0.9/24";
     let several = "bind_addr = \"{{ GetPrivateIPs }}\"";
-    assert!(on(MACHINE, several).unwrap_err().starts_with("bind_addr cannot contain multiple"));
+    assert!(
+        advertise_on_host(MACHINE, several)
+            .unwrap_err()
+            .starts_with("bind_addr cannot contain multiple")
+    );
     let several = "advertise_addr = \"{{ GetPrivateIPs }}\"";
     let text = "advertise_addr: multiple addresses found: 10.0.0.9 10.1.0.9";
-    assert_eq!(on(MACHINE, several), Err(text.into()));
+    assert_eq!(advertise_on_host(MACHINE, several), Err(text.into()));
     let none = "bind_addr = \"{{ GetPublicIP }}\"";
     let text = "bind_addr: \"{{ GetPublicIP }}\" matches no address on this host";
-    assert_eq!(on(MACHINE, none), Err(text.into()));
+    assert_eq!(advertise_on_host(MACHINE, none), Err(text.into()));
     let unknown = "bind_addr = \"{{ GetPrivatIP }}\"";
     let text = "bind_addr: error parsing \"{{ GetPrivatIP }}\": there is no function GetPrivatIP; did you mean GetPrivateIP?";
-    assert_eq!(on(MACHINE, unknown), Err(text.into()));
+    assert_eq!(advertise_on_host(MACHINE, unknown), Err(text.into()));
     // Validating a file for another host does not require templates to match an address.
     let settings = settings(&["-data-dir", "/d"], Format::Hcl, none);
-    assert!(AgentConfig::build(settings, &Environment { is_example: true, ..machine() }).is_ok());
+    assert!(
+        AgentConfig::build(settings, &Environment { is_example: true, ..test_environment() })
+            .is_ok()
+    );
     // For other keys, a template that matches nothing is treated as unset.
     let none = "bind_addr = \"10.1.0.9\" advertise_addr = \"{{ GetPublicIP }}\"";
-    let (address, warnings) = on(MACHINE, none).unwrap();
+    let (address, warnings) = advertise_on_host(MACHINE, none).unwrap();
     assert_eq!((address.as_str(), warnings.len()), ("10.1.0.9", 1));
 }
 
 #[test]
 fn lists_all_unsupported_security_settings_without_values() {
     assert_eq!(
-        refused(CLIENT, "serf_lan_allowed_cidrs = [\"c2VjcmV0\"]\nauto_encrypt { tls = true }\n"),
+        build_error(
+            CLIENT,
+            "serf_lan_allowed_cidrs = [\"c2VjcmV0\"]\nauto_encrypt { tls = true }\n"
+        ),
         "these security settings are not supported by this version; remove them to start \
          without that protection: 2 errors occurred:\n\t* auto_encrypt.tls (a.hcl line 2): \
          traffic between agents would not be encrypted\n\t* serf_lan_allowed_cidrs (a.hcl line \
@@ -364,7 +374,7 @@ fn rejects_each_unsupported_security_setting() {
         "unix_sockets { mode = \"0600\" }",
     ] {
         assert!(
-            refused(CLIENT, hcl).starts_with("these security settings are not supported"),
+            build_error(CLIENT, hcl).starts_with("these security settings are not supported"),
             "{hcl}"
         );
     }
@@ -372,9 +382,9 @@ fn rejects_each_unsupported_security_setting() {
 
 #[test]
 fn invalid_gossip_key_is_not_echoed() {
-    let wrong = refused(&["-dev", "-encrypt", "hunter2!"], "");
-    assert_eq!(wrong, "encrypt has invalid key: illegal base64 data at input byte 7");
-    let short = refused(CLIENT, "encrypt = \"c2VjcmV0\"");
+    let invalid = build_error(&["-dev", "-encrypt", "hunter2!"], "");
+    assert_eq!(invalid, "encrypt has invalid key: illegal base64 data at input byte 7");
+    let short = build_error(CLIENT, "encrypt = \"c2VjcmV0\"");
     assert_eq!(short, "encrypt has invalid key: key size must be 16, 24 or 32 bytes");
 }
 

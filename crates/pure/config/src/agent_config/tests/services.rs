@@ -3,8 +3,8 @@
 use super::*;
 use crate::FileDefinitions;
 
-fn config_of(format: Format, text: &str) -> AgentConfig {
-    AgentConfig::build(settings(&["-data-dir", "/d"], format, text), &machine()).unwrap().0
+fn build_config(format: Format, text: &str) -> AgentConfig {
+    AgentConfig::build(settings(&["-data-dir", "/d"], format, text), &test_environment()).unwrap().0
 }
 
 #[test]
@@ -14,12 +14,16 @@ fn merges_repeated_json_keys() {
         "check": {"id": "c1", "ttl": "9s"}, "check": {"id": "c2", "ttl": "9s"},
         "acl": {"enabled": true}, "acl": {"default_policy": "deny"}}"#;
     for format in [Format::Json, Format::Hcl] {
-        let config = config_of(format, text);
-        let read = FileDefinitions::read(&config).unwrap();
-        let mut names: Vec<&str> = read.services.iter().map(|service| &*service.name).collect();
+        let config = build_config(format, text);
+        let definitions = FileDefinitions::read(&config).unwrap();
+        let mut names: Vec<&str> =
+            definitions.services.iter().map(|service| &*service.name).collect();
         names.sort_unstable();
         assert_eq!(names, ["s1", "s2", "s3", "s4"]);
-        assert_eq!(read.checks.iter().map(|check| &*check.id).collect::<Vec<_>>(), ["c1", "c2"]);
+        assert_eq!(
+            definitions.checks.iter().map(|check| &*check.id).collect::<Vec<_>>(),
+            ["c1", "c2"]
+        );
         assert!(config.acl.enabled && config.acl.default_policy == DefaultPolicy::Deny);
     }
 }
@@ -27,7 +31,7 @@ fn merges_repeated_json_keys() {
 #[test]
 fn rejects_repeated_check_key_in_json_service() {
     let text = r#"{"service": {"name": "s", "check": {"ttl": "1s"}, "check": {"ttl": "2s"}}}"#;
-    let error = FileDefinitions::read(&config_of(Format::Json, text)).unwrap_err().to_string();
+    let error = FileDefinitions::read(&build_config(Format::Json, text)).unwrap_err().to_string();
     assert!(error.contains("\"check\" expected an object"), "{error}");
 }
 
@@ -43,8 +47,12 @@ fn named_ports_are_read_in_every_syntax() {
             2,
         ),
     ] {
-        let read = FileDefinitions::read(&client(text)).unwrap();
-        assert_eq!((read.services[0].port, read.services[0].ports.len()), (80, count), "{text}");
+        let definitions = FileDefinitions::read(&client(text)).unwrap();
+        assert_eq!(
+            (definitions.services[0].port, definitions.services[0].ports.len()),
+            (80, count),
+            "{text}"
+        );
     }
 }
 
@@ -62,7 +70,7 @@ fn validates_sidecar_port_range() {
 fn json_in_hcl_file_accepts_object_for_list() {
     let text = r#"{"service": {"name": "s", "checks": {"ttl": "1s"}, "connect": {"sidecar_service":
         {"proxy": {"upstreams": {"destination_name": "db", "local_bind_port": 9}}}}}}"#;
-    let read = FileDefinitions::read(&config_of(Format::Hcl, text)).unwrap();
-    let service = &read.services[0];
+    let definitions = FileDefinitions::read(&build_config(Format::Hcl, text)).unwrap();
+    let service = &definitions.services[0];
     assert_eq!((service.checks.len(), service.sidecar().unwrap().proxy.upstreams.len()), (1, 1));
 }

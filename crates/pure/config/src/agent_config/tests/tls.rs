@@ -4,12 +4,12 @@ use super::*;
 
 const HTTPS_ON: &str = "server = true data_dir = \"/d\" ports { https = 8501 }\n";
 
-fn built(tls: &str) -> (TlsConfig, Vec<String>) {
+fn build_tls(tls: &str) -> (TlsConfig, Vec<String>) {
     let (config, warnings) = build(&[], &format!("{HTTPS_ON}{tls}")).unwrap();
     (config.tls, warnings)
 }
 
-fn refused(tls: &str) -> String {
+fn tls_error(tls: &str) -> String {
     build(&[], &format!("{HTTPS_ON}{tls}")).unwrap_err().to_string()
 }
 
@@ -19,7 +19,7 @@ fn file(key: &'static str, path: &str) -> TlsFile {
 
 #[test]
 fn sections_override_defaults() {
-    let (tls, warnings) = built(
+    let (tls, warnings) = build_tls(
         "tls {
            defaults { ca_path = \"/ca\" cert_file = \"/c\" key_file = \"/k\" verify_incoming = true tls_min_version = \"TLSv1_3\" }
            https { cert_file = \"/c2\" key_file = \"/k2\" verify_incoming = false tls_min_version = \"\" }
@@ -53,7 +53,7 @@ fn sections_override_defaults() {
 
 #[test]
 fn deprecated_keys_map_to_sections() {
-    let (tls, warnings) = built(
+    let (tls, warnings) = build_tls(
         "ca_file = \"/ca\" cert_file = \"/c\" key_file = \"/k\" verify_incoming_https = true tls_min_version = \"tls13\"",
     );
     assert!(tls.https.verify_incoming && !tls.grpc.verify_incoming);
@@ -66,8 +66,8 @@ fn deprecated_keys_map_to_sections() {
 #[test]
 fn deprecated_verify_incoming_does_not_apply_to_grpc() {
     let files = "cert_file = \"/c\" key_file = \"/k\" ca_file = \"/ca\"";
-    let verified = |more: &str| {
-        let (tls, _) = built(&format!("{files}\n{more}"));
+    let verified = |extra_hcl: &str| {
+        let (tls, _) = build_tls(&format!("{files}\n{extra_hcl}"));
         [tls.https, tls.internal_rpc, tls.grpc].map(|section| section.verify_incoming)
     };
     let grpc = |on| format!("verify_incoming = true tls {{ grpc {{ verify_incoming = {on} }} }}");
@@ -86,42 +86,45 @@ fn parses_cipher_suite_names() {
             "tls {{ {section} {{ tls_cipher_suites = \"{text}\" }} https {{ cert_file = \"/c\" key_file = \"/k\" }} }}"
         )
     };
-    let (tls, warnings) = built(&suites("grpc", &format!(" {ecdsa}, {rsa} ")));
+    let (tls, warnings) = build_tls(&suites("grpc", &format!(" {ecdsa}, {rsa} ")));
     assert_eq!((tls.grpc.cipher_suites, tls.https.cipher_suites), (vec![ecdsa, rsa], vec![]));
     assert_eq!(warnings, Vec::<String>::new());
-    let (tls, warnings) = built(&suites("defaults", &format!("{cbc},{rsa}")));
+    let (tls, warnings) = build_tls(&suites("defaults", &format!("{cbc},{rsa}")));
     assert_eq!(tls.https.cipher_suites, [rsa]);
     assert_eq!(
         warnings,
         [format!("tls.defaults.tls_cipher_suites: ignoring unsupported CBC cipher suites: {cbc}")]
     );
-    assert!(built(&suites("defaults", "")).0.https.cipher_suites.is_empty());
+    assert!(build_tls(&suites("defaults", "")).0.https.cipher_suites.is_empty());
     assert_eq!(
-        refused(&suites("grpc", &format!("A,{rsa},B"))),
+        tls_error(&suites("grpc", &format!("A,{rsa},B"))),
         "tls.grpc.tls_cipher_suites: invalid TLS cipher suites: no matching Consul Agent TLS cipher suite found for A,B"
     );
-    assert!(refused(&suites("grpc", cbc)).starts_with("tls.grpc.tls_cipher_suites: none of these"));
+    assert!(
+        tls_error(&suites("grpc", cbc)).starts_with("tls.grpc.tls_cipher_suites: none of these")
+    );
 }
 
 #[test]
 fn cipher_suites_apply_only_to_tls_1_2() {
     let suite = "tls_cipher_suites = \"TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384\"";
     for section in ["https", "defaults"] {
-        let own = format!("tls {{ {section} {{ tls_min_version = \"TLSv1_3\" {suite} }} }}");
+        let same_section =
+            format!("tls {{ {section} {{ tls_min_version = \"TLSv1_3\" {suite} }} }}");
         assert_eq!(
-            refused(&own),
+            tls_error(&same_section),
             format!("tls.{section}.tls_cipher_suites: TLS 1.3 cipher suites are not configurable")
         );
     }
     let other =
         format!("tls {{ defaults {{ {suite} }} https {{ tls_min_version = \"TLSv1_3\" }} }}");
-    let (tls, _) = built(&other);
+    let (tls, _) = build_tls(&other);
     assert_eq!((tls.https.cipher_suites.len(), tls.grpc.cipher_suites.len()), (0, 1));
 }
 
 #[test]
 fn rejects_invalid_tls_settings() {
-    for (tls, words) in [
+    for (tls, expected) in [
         ("grpc { verify_outgoing = false }", "verify_outgoing is not valid in the tls.grpc stanza"),
         ("https { verify_server_hostname = true }", "verify_server_hostname is only valid in"),
         (
@@ -153,8 +156,8 @@ fn rejects_invalid_tls_settings() {
             "no matching TLS version found for ssl, please specify one of [TLS_AUTO, TLSv1_2, TLSv1_3]",
         ),
     ] {
-        let text = refused(&format!("tls {{ {tls} }}"));
-        assert!(text.contains(words), "{tls}: {text}");
+        let text = tls_error(&format!("tls {{ {tls} }}"));
+        assert!(text.contains(expected), "{tls}: {text}");
     }
 }
 
@@ -175,6 +178,6 @@ fn warns_about_ineffective_tls_settings() {
                 .to_owned(),
         ]
     );
-    let (_, warnings) = built("");
+    let (_, warnings) = build_tls("");
     assert!(warnings[0].starts_with("the HTTPS API is using the cluster's internal certificate"));
 }

@@ -1,9 +1,9 @@
 //! Decides permissions from a token's merged rules.
 
 use super::{
-    Access, Level, Names, Resource, Right,
-    place::Place,
-    rules::{Block, Rules, is_everywhere},
+    Access, Level, Names, Permission, Resource,
+    rules::{Block, Rules, is_all_namespaces},
+    tenancy_pattern::TenancyPattern,
 };
 use crate::{Scope, Str, Tenancy};
 
@@ -20,101 +20,103 @@ pub enum DefaultPolicy {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Authorizer {
     /// Most specific first. The first block with a matching rule decides.
-    blocks: Vec<(Place, Block)>,
+    blocks: Vec<(TenancyPattern, Block)>,
     /// `blocks` merged with the restrict-only rules, if there are any. Only their denials apply.
-    limits: Vec<(Place, Block)>,
+    restrictions: Vec<(TenancyPattern, Block)>,
     default: DefaultPolicy,
 }
 
 impl Authorizer {
     /// Creates an authorizer that falls back to `default` where no rule matches.
     pub fn new(rules: Rules, default: DefaultPolicy) -> Self {
-        let [blocks, limits] = rules.into_blocks();
-        Self { blocks, limits, default }
+        let [blocks, restrictions] = rules.into_blocks();
+        Self { blocks, restrictions, default }
     }
 
     /// Returns the authorizer for an agent recovery token: enough to reconnect the agent of `node`
     /// to its servers, regardless of the default policy.
     pub fn recovery(node: &str) -> Self {
-        let mut own = Block::default();
-        own.rule(Resource::Agent, false, node, Level::Write);
-        own.rule(Resource::Node, true, "", Level::Read);
+        let mut block = Block::default();
+        block.add_rule(Resource::Agent, false, node, Level::Write);
+        block.add_rule(Resource::Node, true, "", Level::Read);
         Self {
-            blocks: vec![(Place::everywhere(), own)],
-            limits: Vec::new(),
+            blocks: vec![(TenancyPattern::everywhere(), block)],
+            restrictions: Vec::new(),
             default: DefaultPolicy::Deny,
         }
     }
 
     /// Returns `true` if the permission is granted by a rule or the default policy.
-    pub fn allows(&self, right: &Right) -> bool {
-        self.decide(right).unwrap_or_else(|| {
+    pub fn allows(&self, permission: &Permission) -> bool {
+        self.decide(permission).unwrap_or_else(|| {
             // Default-allow never grants access to ACLs, which would expose secrets.
-            self.default == DefaultPolicy::Allow && right.resource != Resource::Acl
+            self.default == DefaultPolicy::Allow && permission.resource != Resource::Acl
         })
     }
 
     /// Returns the decision of the rules alone, or `None` if none matches.
-    pub fn decide(&self, right: &Right) -> Option<bool> {
-        let denial = decide(&self.limits, right).filter(|is_allowed| !is_allowed);
-        denial.or_else(|| decide(&self.blocks, right))
+    pub fn decide(&self, permission: &Permission) -> Option<bool> {
+        let denial = decide(&self.restrictions, permission).filter(|is_allowed| !is_allowed);
+        denial.or_else(|| decide(&self.blocks, permission))
     }
 
     /// Returns `true` if a rule block names exactly this partition and, if given, namespace. Such a
     /// token may learn that they exist.
-    pub fn speaks_about(&self, partition: &str, namespace: Option<&str>) -> bool {
-        self.blocks.iter().any(|(place, _)| place.names(partition, namespace))
+    pub fn has_rules_for(&self, partition: &str, namespace: Option<&str>) -> bool {
+        self.blocks
+            .iter()
+            .any(|(tenancy_pattern, _)| tenancy_pattern.names_exactly(partition, namespace))
     }
 
     /// Returns `true` if the node is readable. Imported nodes are not checked by name: they require
     /// `node:read` on all nodes or `service:write` on any service.
-    pub fn sees_node(&self, scope: &Scope, name: &Str) -> bool {
+    pub fn can_read_node(&self, scope: &Scope, name: &Str) -> bool {
         let tenancy = Tenancy::of_partition(&scope.partition);
         match scope.is_local() {
-            true => self.allows(&right(Resource::Node, Access::Read, &tenancy, name)),
-            false => self.sees_imported(Resource::Node, &scope.partition),
+            true => self.allows(&permission(Resource::Node, Access::Read, &tenancy, name)),
+            false => self.can_read_imported(Resource::Node, &scope.partition),
         }
     }
 
     /// Returns `true` if the node is readable in the context of `namespace`. That namespace's rules
     /// take precedence, because its tokens cannot have rules for any other.
-    pub fn sees_node_of(&self, scope: &Scope, namespace: &Str, name: &Str) -> bool {
-        let said = || self.decide_node(scope, namespace, Names::One(name.clone()));
-        let said = if scope.is_local() { said() } else { None };
-        said.unwrap_or_else(|| self.sees_node(scope, name))
+    pub fn can_read_node_in(&self, scope: &Scope, namespace: &Str, name: &Str) -> bool {
+        let decision = || self.decide_node(scope, namespace, Names::One(name.clone()));
+        let decision = if scope.is_local() { decision() } else { None };
+        decision.unwrap_or_else(|| self.can_read_node(scope, name))
     }
 
     /// Returns `true` if all local nodes are readable in the context of `namespace`.
-    pub fn sees_nodes_of(&self, scope: &Scope, namespace: &Str) -> bool {
+    pub fn can_read_all_nodes_in(&self, scope: &Scope, namespace: &Str) -> bool {
         let tenancy = Tenancy::of_partition(&scope.partition);
         let (resource, access, names) = (Resource::Node, Access::Read, Names::Every);
-        let said = self.decide_node(scope, namespace, Names::Every);
-        said.unwrap_or_else(|| self.allows(&Right { resource, access, names, tenancy }))
+        let decision = self.decide_node(scope, namespace, Names::Every);
+        decision.unwrap_or_else(|| self.allows(&Permission { resource, access, names, tenancy }))
     }
 
     fn decide_node(&self, scope: &Scope, namespace: &Str, names: Names) -> Option<bool> {
         let tenancy = Tenancy { partition: scope.partition.clone(), namespace: namespace.clone() };
-        self.decide(&Right { resource: Resource::Node, access: Access::Read, names, tenancy })
+        self.decide(&Permission { resource: Resource::Node, access: Access::Read, names, tenancy })
     }
 
-    /// Returns `true` if the service is readable. For imported services, see [`Self::sees_node`].
-    pub fn sees_service(&self, scope: &Scope, namespace: &Str, name: &Str) -> bool {
+    /// Returns `true` if the service is readable. For imported services, see [`Self::can_read_node`].
+    pub fn can_read_service(&self, scope: &Scope, namespace: &Str, name: &Str) -> bool {
         let (partition, namespace) = (scope.partition.clone(), namespace.clone());
         match scope.is_local() {
             true => {
                 let tenancy = Tenancy { partition, namespace };
-                self.allows(&right(Resource::Service, Access::Read, &tenancy, name))
+                self.allows(&permission(Resource::Service, Access::Read, &tenancy, name))
             }
-            false => self.sees_imported(Resource::Service, &partition),
+            false => self.can_read_imported(Resource::Service, &partition),
         }
     }
 
-    fn sees_imported(&self, resource: Resource, partition: &str) -> bool {
-        let all = |resource, access, names| Right {
+    fn can_read_imported(&self, resource: Resource, partition: &str) -> bool {
+        let all = |resource, access, names| Permission {
             resource,
             access,
             names,
-            tenancy: Tenancy::everywhere(partition),
+            tenancy: Tenancy::all_namespaces(partition),
         };
         // Only an explicit rule counts as write access. Otherwise default-allow would show all
         // imported rows to a token that is denied some nodes or services.
@@ -123,27 +125,29 @@ impl Authorizer {
     }
 }
 
-fn decide(blocks: &[(Place, Block)], right: &Right) -> Option<bool> {
-    if is_everywhere(&right.tenancy) {
-        return decide_everywhere(blocks, right);
+fn decide(blocks: &[(TenancyPattern, Block)], permission: &Permission) -> Option<bool> {
+    if is_all_namespaces(&permission.tenancy) {
+        return decide_everywhere(blocks, permission);
     }
-    let about = blocks.iter().filter(|(place, _)| place.has(&right.tenancy));
-    about.map(|(_, block)| block).find_map(|block| block.decide(right))
+    let matching =
+        blocks.iter().filter(|(tenancy_pattern, _)| tenancy_pattern.matches(&permission.tenancy));
+    matching.map(|(_, block)| block).find_map(|block| block.decide(permission))
 }
 
 /// Decides across all namespaces of a partition. For [`Names::Any`] one grant suffices; otherwise
 /// one denial does.
-fn decide_everywhere(blocks: &[(Place, Block)], right: &Right) -> Option<bool> {
-    let enough = right.names == Names::Any;
-    let partition = &right.tenancy.partition;
-    let about = blocks.iter().filter(|(place, _)| place.has_partition(partition));
-    let said: Vec<bool> = about.filter_map(|(_, block)| block.decide(right)).collect();
-    match said.contains(&enough) {
-        true => Some(enough),
-        false => said.first().copied(),
+fn decide_everywhere(blocks: &[(TenancyPattern, Block)], permission: &Permission) -> Option<bool> {
+    let decisive = permission.names == Names::Any;
+    let partition = &permission.tenancy.partition;
+    let matching =
+        blocks.iter().filter(|(tenancy_pattern, _)| tenancy_pattern.matches_partition(partition));
+    let decisions: Vec<bool> = matching.filter_map(|(_, block)| block.decide(permission)).collect();
+    match decisions.contains(&decisive) {
+        true => Some(decisive),
+        false => decisions.first().copied(),
     }
 }
 
-fn right(resource: Resource, access: Access, tenancy: &Tenancy, name: &Str) -> Right {
-    Right { resource, access, names: Names::One(name.clone()), tenancy: tenancy.clone() }
+fn permission(resource: Resource, access: Access, tenancy: &Tenancy, name: &Str) -> Permission {
+    Permission { resource, access, names: Names::One(name.clone()), tenancy: tenancy.clone() }
 }

@@ -7,12 +7,12 @@ use crate::Str;
 
 /// Exact-match and prefix rules for one resource type.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Labels {
+pub(super) struct LabelRules {
     exact: BTreeMap<Str, Level>,
     prefix: BTreeMap<Str, Level>,
 }
 
-impl Labels {
+impl LabelRules {
     /// Adds a rule. On a duplicate label, the level with higher precedence wins.
     pub(super) fn add(&mut self, is_prefix: bool, label: &Str, level: Level) {
         let rules = if is_prefix { &mut self.prefix } else { &mut self.exact };
@@ -26,7 +26,7 @@ impl Labels {
     }
 
     /// Adds a rule unless the label already has one.
-    pub(super) fn fill(&mut self, is_prefix: bool, label: &Str, level: Level) {
+    pub(super) fn add_if_absent(&mut self, is_prefix: bool, label: &Str, level: Level) {
         let rules = if is_prefix { &mut self.prefix } else { &mut self.exact };
         rules.entry(label.clone()).or_insert(level);
     }
@@ -49,25 +49,25 @@ impl Labels {
     }
 
     /// Returns the rules with lowercased labels. On collisions, the more restrictive level wins.
-    pub(super) fn folded(&self) -> Self {
-        let mut folded = Self::default();
+    pub(super) fn lowercased(&self) -> Self {
+        let mut lowercased = Self::default();
         for (is_prefix, label, level) in self.rules() {
             let lower = label.to_lowercase();
             // Shares the label's allocation in the usual case.
             let lower = if *lower == **label { label.clone() } else { lower.into() };
-            folded.narrow(is_prefix, &lower, level);
+            lowercased.narrow(is_prefix, &lower, level);
         }
-        folded
+        lowercased
     }
 
     /// Returns the level that decides for `name`: the exact match, or else the longest prefix
     /// match, even if another rule would grant more.
-    pub(super) fn about(&self, name: &str) -> Option<Level> {
-        self.exact.get(name).copied().or_else(|| self.covering(name))
+    pub(super) fn level_for(&self, name: &str) -> Option<Level> {
+        self.exact.get(name).copied().or_else(|| self.longest_prefix(name))
     }
 
     /// Returns the level of the longest prefix match.
-    fn covering(&self, name: &str) -> Option<Level> {
+    fn longest_prefix(&self, name: &str) -> Option<Level> {
         let mut upper = name;
         loop {
             let range = (Bound::Unbounded, Bound::Included(upper));
@@ -88,7 +88,7 @@ impl Labels {
 
     /// Decides whether `access` is granted on at least one name.
     pub(super) fn any(&self, access: Access) -> Option<bool> {
-        match self.all().any(|level| level.gives(access)) {
+        match self.all().any(|level| level.grants(access)) {
             true => Some(true),
             false => self.prefix.get("").map(|_| false),
         }
@@ -96,7 +96,7 @@ impl Labels {
 
     /// Decides whether `access` is granted on every possible name.
     pub(super) fn every(&self, access: Access) -> Option<bool> {
-        match self.all().all(|level| level.gives(access)) {
+        match self.all().all(|level| level.grants(access)) {
             true => self.prefix.get("").map(|_| true),
             false => Some(false),
         }
@@ -104,17 +104,17 @@ impl Labels {
 
     /// Decides whether `access` is granted on all names under `prefix`. A single denying rule under
     /// it denies the whole.
-    pub(super) fn below(&self, prefix: &str, access: Access) -> Option<bool> {
-        let covering = self.covering(prefix).map(|level| level.gives(access));
-        let refuses = |rules: &BTreeMap<Str, Level>| {
+    pub(super) fn under_prefix(&self, prefix: &str, access: Access) -> Option<bool> {
+        let longest_prefix = self.longest_prefix(prefix).map(|level| level.grants(access));
+        let denies = |rules: &BTreeMap<Str, Level>| {
             rules
                 .range::<str, _>((Bound::Included(prefix), Bound::Unbounded))
                 .take_while(|(label, _)| label.starts_with(prefix))
-                .any(|(_, level)| !level.gives(access))
+                .any(|(_, level)| !level.grants(access))
         };
-        match refuses(&self.exact) || refuses(&self.prefix) {
+        match denies(&self.exact) || denies(&self.prefix) {
             true => Some(false),
-            false => covering,
+            false => longest_prefix,
         }
     }
 }

@@ -23,7 +23,10 @@ impl Level {
             ("write", Self::Write),
             ("deny", Self::Deny),
         ];
-        levels.into_iter().find(|(known, _)| name.eq_ignore_ascii_case(known)).map(|(_, one)| one)
+        levels
+            .into_iter()
+            .find(|(known, _)| name.eq_ignore_ascii_case(known))
+            .map(|(_, level)| level)
     }
 
     /// Returns the more restrictive of two levels.
@@ -38,7 +41,7 @@ impl Level {
     }
 
     /// Returns `true` if this level grants `access`. Otherwise it denies it.
-    pub const fn gives(self, access: Access) -> bool {
+    pub const fn grants(self, access: Access) -> bool {
         match self {
             Self::Read => matches!(access, Access::Read),
             Self::List => matches!(access, Access::Read | Access::List),

@@ -9,39 +9,41 @@ mod text;
 use std::collections::BTreeMap;
 
 pub use error::RulesError;
-pub use review::Rewritten;
+pub use review::RewrittenPolicy;
 pub(crate) use statement::quoted_label;
 
 use self::{
     statement::{Label, Setting, Statement},
     text::Dialect,
 };
-use super::{Access, Level, Names, Resource, Right, labels::Labels, place::Place};
+use super::{
+    Access, Level, Names, Permission, Resource, labels::LabelRules, tenancy_pattern::TenancyPattern,
+};
 use crate::{Tenancy, tenancy::ALL_NAMESPACES};
 
 /// The rules of one or more policies. Rules are merged *before* any name is looked up, so it does
 /// not matter which policy a rule came from.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rules {
-    blocks: BTreeMap<Place, Block>,
+    blocks: BTreeMap<TenancyPattern, Block>,
     /// Rules that grant nothing, but deny whatever they would deny if they were in `blocks`.
-    limits: BTreeMap<Place, Block>,
+    limits: BTreeMap<TenancyPattern, Block>,
 }
 
 /// The rules for one tenancy pattern.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Block {
     /// Rules for unnamed resources.
-    plain: BTreeMap<Resource, Level>,
+    unnamed: BTreeMap<Resource, Level>,
     /// Rules for named resources. Until the block is finalized, intention rules appear only if
     /// explicit.
-    named: BTreeMap<Resource, Labels>,
+    named: BTreeMap<Resource, LabelRules>,
     /// Rules that apply only if `named` has none with the same label; see [`Setting::is_weak`]. For
     /// intentions, a denial here marks a service rule that does not set them.
-    weak: BTreeMap<Resource, Labels>,
+    weak: BTreeMap<Resource, LabelRules>,
     /// Lowercased copy of `named`, for resources whose names the catalog compares
     /// case-insensitively. Built only after all policies are merged.
-    folded: BTreeMap<Resource, Labels>,
+    folded: BTreeMap<Resource, LabelRules>,
 }
 
 /// Returns `true` if the catalog compares names of this resource case-insensitively.
@@ -70,10 +72,10 @@ impl Rules {
     /// # Errors
     /// As [`Self::parse`]. Also rejects rules that are not valid in this tenancy.
     pub fn parse_in(text: &str, tenancy: &Tenancy) -> Result<Self, RulesError> {
-        let parsed = text::read(text, tenancy, Dialect::Own)?;
+        let parsed = text::read(text, tenancy, Dialect::Native)?;
         match parsed.defects.into_iter().next() {
             Some(defect) => Err(defect.into()),
-            None => Ok(Self::of(&parsed.statements)),
+            None => Ok(Self::from_statements(&parsed.statements)),
         }
     }
 
@@ -83,14 +85,15 @@ impl Rules {
     /// # Errors
     /// Fails if the text has no clear meaning.
     pub fn load(text: &str, tenancy: &Tenancy) -> Result<Self, RulesError> {
-        text::read(text, tenancy, Dialect::Own).map(|parsed| Self::of(&parsed.statements))
+        text::read(text, tenancy, Dialect::Native)
+            .map(|parsed| Self::from_statements(&parsed.statements))
     }
 
-    fn of(statements: &[Statement]) -> Self {
+    fn from_statements(statements: &[Statement]) -> Self {
         let (mut rules, mut restricting) = (Self::default(), Self::default());
         for statement in statements {
             let rules = if statement.only_restricts { &mut restricting } else { &mut rules };
-            rules.block(&statement.place).add_statement(statement);
+            rules.block(&statement.tenancy).add_statement(statement);
         }
         rules.merge(&restricting.without_grants());
         rules
@@ -100,11 +103,11 @@ impl Rules {
     #[must_use]
     pub fn without_grants(&self) -> Self {
         let mut rules = Self { blocks: BTreeMap::new(), limits: self.limits.clone() };
-        for (place, block) in &self.blocks {
-            rules.limits.entry(place.clone()).or_default().add_all(block);
+        for (pattern, block) in &self.blocks {
+            rules.limits.entry(pattern.clone()).or_default().add_all(block);
             let denials = block.denials();
             if denials != Block::default() {
-                rules.blocks.insert(place.clone(), denials);
+                rules.blocks.insert(pattern.clone(), denials);
             }
         }
         rules
@@ -112,10 +115,11 @@ impl Rules {
 
     /// Adds the rules of another policy.
     pub fn merge(&mut self, other: &Self) {
-        for (own, others) in [(&mut self.blocks, &other.blocks), (&mut self.limits, &other.limits)]
+        for (target, others) in
+            [(&mut self.blocks, &other.blocks), (&mut self.limits, &other.limits)]
         {
-            for (place, block) in others {
-                own.entry(place.clone()).or_default().add_all(block);
+            for (pattern, block) in others {
+                target.entry(pattern.clone()).or_default().add_all(block);
             }
         }
     }
@@ -130,28 +134,28 @@ impl Rules {
     /// Extends the rules to all partitions and namespaces, as needed for built-in policies.
     pub fn everywhere(mut self) -> Self {
         let all: Vec<Block> = self.blocks.values().cloned().collect();
-        let everywhere = self.block(&Place::everywhere());
+        let everywhere = self.block(&TenancyPattern::everywhere());
         all.iter().for_each(|block| everywhere.add_all(block));
         self
     }
 
-    fn block(&mut self, place: &Place) -> &mut Block {
-        self.blocks.entry(place.clone()).or_default()
+    fn block(&mut self, pattern: &TenancyPattern) -> &mut Block {
+        self.blocks.entry(pattern.clone()).or_default()
     }
 
     /// Returns the finalized blocks and limits, each sorted most specific first.
-    pub(super) fn into_blocks(mut self) -> [Vec<(Place, Block)>; 2] {
+    pub(super) fn into_blocks(mut self) -> [Vec<(TenancyPattern, Block)>; 2] {
         // A limit may or may not apply, depending on the other rules: `mesh = "READ"` overrides
         // `operator = "write"`, but yields to `mesh = "write"`.
         if !self.limits.is_empty() {
-            for (place, block) in &self.blocks {
-                self.limits.entry(place.clone()).or_default().add_all(block);
+            for (pattern, block) in &self.blocks {
+                self.limits.entry(pattern.clone()).or_default().add_all(block);
             }
         }
         [self.blocks, self.limits].map(|blocks| {
-            let completed = blocks.into_iter().map(|(place, block)| (place, block.completed()));
-            let mut blocks: Vec<_> = completed.collect();
-            blocks.sort_by_key(|(place, _)| std::cmp::Reverse(place.narrowness()));
+            let finalized = blocks.into_iter().map(|(pattern, block)| (pattern, block.finalized()));
+            let mut blocks: Vec<_> = finalized.collect();
+            blocks.sort_by_key(|(pattern, _)| std::cmp::Reverse(pattern.specificity()));
             blocks
         })
     }
@@ -159,8 +163,8 @@ impl Rules {
 
 impl Block {
     fn add(&mut self, resource: Resource, level: Level) {
-        let known = self.plain.entry(resource).or_insert(level);
-        *known = level.max(*known);
+        let current = self.unnamed.entry(resource).or_insert(level);
+        *current = level.max(*current);
     }
 
     fn add_statement(&mut self, statement: &Statement) {
@@ -192,7 +196,7 @@ impl Block {
     /// Returns only the deny rules.
     fn denials(&self) -> Self {
         let mut denials = Self::default();
-        for (resource, _) in self.plain.iter().filter(|(_, level)| **level == Level::Deny) {
+        for (resource, _) in self.unnamed.iter().filter(|(_, level)| **level == Level::Deny) {
             denials.add(*resource, Level::Deny);
         }
         for (resource, labels) in &self.named {
@@ -205,16 +209,22 @@ impl Block {
     }
 
     /// Adds a rule for a named resource.
-    pub(super) fn rule(&mut self, resource: Resource, is_prefix: bool, label: &str, level: Level) {
+    pub(super) fn add_rule(
+        &mut self,
+        resource: Resource,
+        is_prefix: bool,
+        label: &str,
+        level: Level,
+    ) {
         self.labels(resource).add(is_prefix, &label.into(), level);
     }
 
-    fn labels(&mut self, resource: Resource) -> &mut Labels {
+    fn labels(&mut self, resource: Resource) -> &mut LabelRules {
         self.named.entry(resource).or_default()
     }
 
     fn add_all(&mut self, others: &Self) {
-        others.plain.iter().for_each(|(resource, level)| self.add(*resource, *level));
+        others.unnamed.iter().for_each(|(resource, level)| self.add(*resource, *level));
         for (resource, labels) in &others.named {
             self.labels(*resource).add_all(labels);
         }
@@ -228,15 +238,17 @@ impl Block {
 
     /// Adds implied rules. Must run after merging, or one policy's implied rule could override
     /// another's explicit one.
-    fn completed(mut self) -> Self {
+    fn finalized(mut self) -> Self {
         self.imply_intentions();
         for (resource, weak) in std::mem::take(&mut self.weak) {
             // This also denies the intentions of a weak service rule that does not set them.
             let labels = self.labels(resource);
-            weak.rules().for_each(|(is_prefix, label, level)| labels.fill(is_prefix, label, level));
+            weak.rules().for_each(|(is_prefix, label, level)| {
+                labels.add_if_absent(is_prefix, label, level)
+            });
         }
         let named = self.named.iter().filter(|(resource, _)| ignores_case(**resource));
-        self.folded = named.map(|(resource, labels)| (*resource, labels.folded())).collect();
+        self.folded = named.map(|(resource, labels)| (*resource, labels.lowercased())).collect();
         self
     }
 
@@ -247,21 +259,23 @@ impl Block {
         let weak = self.weak.get(&Resource::Intention);
         let intentions = self.named.entry(Resource::Intention).or_default();
         for (is_prefix, label, level) in services.rules() {
-            let written = weak.and_then(|weak| weak.get(is_prefix, label));
+            let explicit = weak.and_then(|weak| weak.get(is_prefix, label));
             let implied = if level == Level::Deny { level } else { Level::Read };
-            let level = written.filter(|level| *level != Level::Deny).unwrap_or(implied);
-            intentions.fill(is_prefix, label, level);
+            let level = explicit.filter(|level| *level != Level::Deny).unwrap_or(implied);
+            intentions.add_if_absent(is_prefix, label, level);
         }
     }
 
     /// Returns the decision of this block, or `None` if no rule matches.
-    pub(super) fn decide(&self, right: &Right) -> Option<bool> {
-        let access = right.access;
-        let labels = || self.named.get(&right.resource);
-        match &right.names {
-            Names::Unnamed => self.plain_rule(right.resource).map(|level| level.gives(access)),
+    pub(super) fn decide(&self, permission: &Permission) -> Option<bool> {
+        let access = permission.access;
+        let labels = || self.named.get(&permission.resource);
+        match &permission.names {
+            Names::Unnamed => {
+                self.unnamed_rule(permission.resource).map(|level| level.grants(access))
+            }
             // `*` is not a service name: it stands for all services.
-            Names::One(name) if right.resource == Resource::Intention && &**name == "*" => {
+            Names::One(name) if permission.resource == Resource::Intention && &**name == "*" => {
                 match access {
                     Access::Write => labels()?.every(access),
                     _ => labels()?.any(access),
@@ -269,31 +283,34 @@ impl Block {
             }
             // A rule for a different letter case refers to the same object. It may deny, or
             // changing case would bypass it, but it never grants.
-            Names::One(name) if self.refuses_folded(right.resource, name, access) => Some(false),
-            Names::One(name) => labels()?.about(name).map(|level| level.gives(access)),
-            Names::Below(prefix) => labels()?.below(prefix, access),
+            Names::One(name) if self.denies_ignoring_case(permission.resource, name, access) => {
+                Some(false)
+            }
+            Names::One(name) => labels()?.level_for(name).map(|level| level.grants(access)),
+            Names::Prefix(prefix) => labels()?.under_prefix(prefix, access),
             Names::Any => labels()?.any(access),
             Names::Every => labels()?.every(access),
         }
     }
 
-    fn refuses_folded(&self, resource: Resource, name: &str, access: Access) -> bool {
-        let level = self.folded.get(&resource).and_then(|rules| rules.about(&name.to_lowercase()));
-        level.is_some_and(|level| !level.gives(access))
+    fn denies_ignoring_case(&self, resource: Resource, name: &str, access: Access) -> bool {
+        let level =
+            self.folded.get(&resource).and_then(|rules| rules.level_for(&name.to_lowercase()));
+        level.is_some_and(|level| !level.grants(access))
     }
 
     /// Returns the rule for an unnamed resource. `mesh` and `peering` fall back to `operator`.
-    fn plain_rule(&self, resource: Resource) -> Option<Level> {
-        let own = self.plain.get(&resource);
+    fn unnamed_rule(&self, resource: Resource) -> Option<Level> {
+        let explicit = self.unnamed.get(&resource);
         let by_operator = || match resource {
-            Resource::Mesh | Resource::Peering => self.plain.get(&Resource::Operator),
+            Resource::Mesh | Resource::Peering => self.unnamed.get(&Resource::Operator),
             _ => None,
         };
-        own.or_else(by_operator).copied()
+        explicit.or_else(by_operator).copied()
     }
 }
 
 /// Returns `true` if `tenancy` has the wildcard namespace.
-pub(super) fn is_everywhere(tenancy: &Tenancy) -> bool {
+pub(super) fn is_all_namespaces(tenancy: &Tenancy) -> bool {
     &*tenancy.namespace == ALL_NAMESPACES
 }

@@ -8,9 +8,9 @@ mod defects;
 mod generated;
 mod recorded;
 
-fn right(text: &str) -> Right {
-    let (what, name) = text.split_once(' ').unwrap_or((text, ""));
-    let (resource, access) = what.split_once(':').unwrap();
+fn permission(text: &str) -> Permission {
+    let (head, name) = text.split_once(' ').unwrap_or((text, ""));
+    let (resource, access) = head.split_once(':').unwrap();
     let resources = [
         Resource::Acl,
         Resource::Agent,
@@ -32,28 +32,29 @@ fn right(text: &str) -> Right {
         "read" => (Access::Read, Names::One(name)),
         "list" => (Access::List, Names::One(name)),
         "write" => (Access::Write, Names::One(name)),
-        "write-prefix" => (Access::Write, Names::Below(name)),
+        "write-prefix" => (Access::Write, Names::Prefix(name)),
         "write-any" => (Access::Write, Names::Any),
         "read-every" => (Access::Read, Names::Every),
         other => panic!("{other}"),
     };
-    let plain =
+    let unnamed =
         [Resource::Acl, Resource::Keyring, Resource::Mesh, Resource::Operator, Resource::Peering];
-    let names = if plain.contains(&resource) { Names::Unnamed } else { names };
-    Right { resource, access, names, tenancy: Tenancy::default() }
+    let names = if unnamed.contains(&resource) { Names::Unnamed } else { names };
+    Permission { resource, access, names, tenancy: Tenancy::default() }
 }
 
-fn decided(texts: &[&str], asked: &str) -> Option<bool> {
+fn decide(texts: &[&str], request: &str) -> Option<bool> {
     let all: Vec<Rules> = texts.iter().map(|text| Rules::parse(text).unwrap()).collect();
-    Authorizer::new(Rules::merged(&all), DefaultPolicy::Deny).decide(&right(asked))
+    Authorizer::new(Rules::merged(&all), DefaultPolicy::Deny).decide(&permission(request))
 }
 
 #[test]
 fn any_needs_one_permission_and_all_needs_each() {
-    let node = || Right::to(Resource::Node, Access::Write, &Tenancy::default(), &"n".into());
+    let node =
+        || Permission::named(Resource::Node, Access::Write, &Tenancy::default(), &"n".into());
     let service =
-        || Right::to(Resource::Service, Access::Write, &Tenancy::default(), &"web".into());
-    let only_nodes = |right: &Right| right.resource == Resource::Node;
+        || Permission::named(Resource::Service, Access::Write, &Tenancy::default(), &"web".into());
+    let only_nodes = |permission: &Permission| permission.resource == Resource::Node;
     let met = |required: Required| required.is_met(&Caller::ANONYMOUS, &only_nodes);
     assert!(met(node()) && !met(service()));
     assert!(met(Required::Any(vec![service(), node()])));
@@ -63,10 +64,10 @@ fn any_needs_one_permission_and_all_needs_each() {
 
 #[test]
 fn server_only_and_agent_only_ignore_acl_permissions() {
-    let is_met = |caller| Required::Duty.is_met(&caller, &|_| true);
+    let is_met = |caller| Required::ServerOnly.is_met(&caller, &|_| true);
     assert!(is_met(Caller::Server));
     assert!(!is_met(Caller::Agent) && !is_met(Caller::ANONYMOUS));
-    let is_met = |caller| Required::Agency.is_met(&caller, &|_| true);
+    let is_met = |caller| Required::AgentOnly.is_met(&caller, &|_| true);
     assert!(is_met(Caller::Server) && is_met(Caller::Agent) && !is_met(Caller::ANONYMOUS));
 }
 
@@ -85,12 +86,12 @@ fn exact_or_longest_prefix_match_decides() {
         ("bar", None, None),
         ("Foo", None, None),
     ] {
-        let ask = |access: &str| decided(&[rules], &format!("service:{access} {name}"));
-        assert_eq!((ask("read"), ask("write")), (read, write), "{name}");
+        let decide_access = |access: &str| decide(&[rules], &format!("service:{access} {name}"));
+        assert_eq!((decide_access("read"), decide_access("write")), (read, write), "{name}");
     }
     // No fallback to a more permissive rule.
     let weaker = r#"key "a" { policy = "read" } key_prefix "" { policy = "write" }"#;
-    assert_eq!(decided(&[weaker], "key:write a"), Some(false));
+    assert_eq!(decide(&[weaker], "key:write a"), Some(false));
 }
 
 /// acl/A-13
@@ -101,7 +102,7 @@ fn letter_case_neither_bypasses_denials_nor_grants_access() {
         node_prefix "" { policy = "write" } node "db1" { policy = "read" }
         session_prefix "" { policy = "write" } session "db1" { policy = "deny" }
         key_prefix "" { policy = "write" } key "a" { policy = "deny" }"#;
-    for (asked, expected) in [
+    for (request, expected) in [
         ("service:read PAYMENTS", false),
         ("intention:write Payments", false),
         ("service:write shop", false),
@@ -112,12 +113,12 @@ fn letter_case_neither_bypasses_denials_nor_grants_access() {
         ("session:read Db1", false),
         ("key:write A", true),
     ] {
-        assert_eq!(decided(&[rules], asked), Some(expected), "{asked}");
+        assert_eq!(decide(&[rules], request), Some(expected), "{request}");
     }
-    let open = Rules::parse(r#"service "payments" { policy = "deny" }"#).unwrap();
-    let open = Authorizer::new(open, DefaultPolicy::Allow);
-    assert!(!open.allows(&right("service:read PAYMENTS")));
-    assert_eq!(decided(&[r#"service "web" { policy = "write" }"#], "service:write Web"), None);
+    let default_allow = Rules::parse(r#"service "payments" { policy = "deny" }"#).unwrap();
+    let default_allow = Authorizer::new(default_allow, DefaultPolicy::Allow);
+    assert!(!default_allow.allows(&permission("service:read PAYMENTS")));
+    assert_eq!(decide(&[r#"service "web" { policy = "write" }"#], "service:write Web"), None);
 }
 
 /// acl/A-3
@@ -126,7 +127,7 @@ fn policies_are_merged_before_names_are_looked_up() {
     let rule = |kind: &str, label: &str, level: &str| {
         format!("{kind} \"{label}\" {{ policy = \"{level}\" }}")
     };
-    for (first, second, asked, expected) in [
+    for (first, second, request, expected) in [
         (("key_prefix", "a/", "read"), ("key_prefix", "a/", "write"), "key:write a/b", true),
         (("key_prefix", "a/", "write"), ("key_prefix", "a/", "deny"), "key:read a/b", false),
         (("key_prefix", "a/", "write"), ("key", "a/b", "read"), "key:write a/b", false),
@@ -141,8 +142,16 @@ fn policies_are_merged_before_names_are_looked_up() {
         (("key_prefix", "", "deny"), ("key_prefix", "a", "write"), "key:write ab", true),
     ] {
         let [first, second] = [first, second].map(|(kind, label, level)| rule(kind, label, level));
-        assert_eq!(decided(&[&first, &second], asked), Some(expected), "{first} {second} {asked}");
-        assert_eq!(decided(&[&second, &first], asked), Some(expected), "{second} {first} {asked}");
+        assert_eq!(
+            decide(&[&first, &second], request),
+            Some(expected),
+            "{first} {second} {request}"
+        );
+        assert_eq!(
+            decide(&[&second, &first], request),
+            Some(expected),
+            "{second} {first} {request}"
+        );
     }
 }
 
@@ -153,40 +162,43 @@ fn specific_rule_overrides_management_policy() {
     let management = Rules::parse(&management.rules).unwrap().everywhere();
     let limited = Rules::parse(r#"service "web" { policy = "read" }"#).unwrap();
     let both = Authorizer::new(Rules::merged([&management, &limited]), DefaultPolicy::Deny);
-    assert!(both.allows(&right("service:write api")) && both.allows(&right("acl:write")));
-    assert!(both.allows(&right("service:read web")) && !both.allows(&right("service:write web")));
+    assert!(both.allows(&permission("service:write api")) && both.allows(&permission("acl:write")));
+    assert!(
+        both.allows(&permission("service:read web"))
+            && !both.allows(&permission("service:write web"))
+    );
 }
 
 /// acl/A-8
 #[test]
 fn intention_access_is_implied_by_service_rule_unless_explicit() {
-    let (silent, said) = (
+    let (implicit, explicit) = (
         r#"service "w" { policy = "write" }"#,
         r#"service "w" { policy = "read" intentions = "write" }"#,
     );
-    assert_eq!(decided(&[silent], "intention:read w"), Some(true));
-    assert_eq!(decided(&[silent], "intention:write w"), Some(false));
-    assert_eq!(decided(&[silent, said], "intention:write w"), Some(true));
-    assert_eq!(decided(&[silent, said], "service:write w"), Some(true));
+    assert_eq!(decide(&[implicit], "intention:read w"), Some(true));
+    assert_eq!(decide(&[implicit], "intention:write w"), Some(false));
+    assert_eq!(decide(&[implicit, explicit], "intention:write w"), Some(true));
+    assert_eq!(decide(&[implicit, explicit], "service:write w"), Some(true));
     let denied = r#"service "w" { policy = "deny" }"#;
-    assert_eq!(decided(&[denied], "intention:read w"), Some(false));
+    assert_eq!(decide(&[denied], "intention:read w"), Some(false));
 }
 
 /// acl/A-12
 #[test]
 fn any_and_every_consider_all_rules() {
     let one = r#"service "foo" { policy = "write" }"#;
-    assert_eq!(decided(&[one], "service:write-any"), Some(true));
-    assert_eq!(decided(&[one], "service:read-every"), None);
-    let but = r#"service_prefix "" { policy = "deny" }
+    assert_eq!(decide(&[one], "service:write-any"), Some(true));
+    assert_eq!(decide(&[one], "service:read-every"), None);
+    let all_denied_but_one = r#"service_prefix "" { policy = "deny" }
         service "foo" { policy = "write" intentions = "write" }"#;
-    assert_eq!(decided(&[but], "service:write-any"), Some(true));
-    assert_eq!(decided(&[but], "intention:read *"), Some(true));
-    assert_eq!(decided(&[but], "intention:write *"), Some(false));
-    let most = r#"service_prefix "" { policy = "read" } service "x" { policy = "deny" }"#;
-    assert_eq!(decided(&[most], "service:read-every"), Some(false));
+    assert_eq!(decide(&[all_denied_but_one], "service:write-any"), Some(true));
+    assert_eq!(decide(&[all_denied_but_one], "intention:read *"), Some(true));
+    assert_eq!(decide(&[all_denied_but_one], "intention:write *"), Some(false));
+    let all_but_one = r#"service_prefix "" { policy = "read" } service "x" { policy = "deny" }"#;
+    assert_eq!(decide(&[all_but_one], "service:read-every"), Some(false));
     assert_eq!(
-        decided(&[r#"service_prefix "" { policy = "read" }"#], "service:write-any"),
+        decide(&[r#"service_prefix "" { policy = "read" }"#], "service:write-any"),
         Some(false)
     );
 }
@@ -198,39 +210,39 @@ fn prefix_write_requires_every_rule_under_it_to_allow() {
     for (prefix, expected) in
         [("a/", Some(false)), ("a/x", Some(true)), ("a/b", Some(false)), ("b", None)]
     {
-        assert_eq!(decided(&[rules], &format!("key:write-prefix {prefix}")), expected, "{prefix}");
+        assert_eq!(decide(&[rules], &format!("key:write-prefix {prefix}")), expected, "{prefix}");
     }
     // An exact rule for a key ending in `/` does not cover the keys under it.
-    assert_eq!(decided(&[r#"key "app/" { policy = "write" }"#], "key:write-prefix app/"), None);
+    assert_eq!(decide(&[r#"key "app/" { policy = "write" }"#], "key:write-prefix app/"), None);
 }
 
 /// acl/A-15, acl/A-17, acl/A-18
 #[test]
 fn imported_rows_require_service_write_or_read_on_all() {
-    let sees = |rules: &str| {
+    let can_read = |rules: &str| {
         let authorizer = Authorizer::new(Rules::parse(rules).unwrap(), DefaultPolicy::Deny);
-        let far = crate::Scope::peer("default", "east");
+        let imported = crate::Scope::peer("default", "east");
         (
-            authorizer.sees_node(&far, &"n".into()),
-            authorizer.sees_service(&far, &"default".into(), &"far".into()),
+            authorizer.can_read_node(&imported, &"n".into()),
+            authorizer.can_read_service(&imported, &"default".into(), &"far".into()),
         )
     };
     assert_eq!(
-        sees(r#"service "far" { policy = "read" } node "n" { policy = "read" }"#),
+        can_read(r#"service "far" { policy = "read" } node "n" { policy = "read" }"#),
         (false, false)
     );
-    assert_eq!(sees(r#"service "anything" { policy = "write" }"#), (true, true));
-    assert_eq!(sees(r#"service_prefix "" { policy = "read" }"#), (false, true));
+    assert_eq!(can_read(r#"service "anything" { policy = "write" }"#), (true, true));
+    assert_eq!(can_read(r#"service_prefix "" { policy = "read" }"#), (false, true));
     let but_one = r#"service_prefix "" { policy = "read" } service "x" { policy = "deny" }"#;
-    assert_eq!(sees(but_one), (false, false));
-    assert_eq!(sees(r#"peering = "write" mesh = "write" operator = "write""#), (false, false));
+    assert_eq!(can_read(but_one), (false, false));
+    assert_eq!(can_read(r#"peering = "write" mesh = "write" operator = "write""#), (false, false));
 }
 
 /// acl/A-10, acl/A-11
 #[test]
 fn default_allow_does_not_grant_acl_access() {
-    let open = Authorizer::new(Rules::default(), DefaultPolicy::Allow);
-    let allows = |asked: &str| open.allows(&right(asked));
+    let default_allow = Authorizer::new(Rules::default(), DefaultPolicy::Allow);
+    let allows = |request: &str| default_allow.allows(&permission(request));
     assert!(allows("operator:write") && allows("key:write a") && allows("service:write-any"));
     assert!(allows("mesh:write") && allows("peering:write"));
     assert!(!allows("acl:read") && !allows("acl:write"));
@@ -240,10 +252,11 @@ fn default_allow_does_not_grant_acl_access() {
 #[test]
 fn recovery_token_is_limited_to_its_agent() {
     let recovery = Authorizer::recovery("n1");
-    let allows = |asked: &str| recovery.allows(&right(asked));
+    let allows = |request: &str| recovery.allows(&permission(request));
     assert!(allows("agent:write n1") && allows("node:read n2"));
-    for asked in ["agent:read n2", "node:write n1", "service:read web", "key:read a", "acl:read"] {
-        assert!(!allows(asked), "{asked}");
+    for request in ["agent:read n2", "node:write n1", "service:read web", "key:read a", "acl:read"]
+    {
+        assert!(!allows(request), "{request}");
     }
 }
 
@@ -256,9 +269,9 @@ fn most_specific_tenancy_block_decides() {
         namespace "team" { service_prefix "" { policy = "write" } }
         partition "p" { mesh = "write" namespace "n" { key_prefix "" { policy = "read" } } }"#;
     let authorizer = Authorizer::new(Rules::parse(text).unwrap(), DefaultPolicy::Deny);
-    let allows = |partition: &str, namespace: &str, asked: &str| {
+    let allows = |partition: &str, namespace: &str, request: &str| {
         let tenancy = Tenancy { partition: partition.into(), namespace: namespace.into() };
-        authorizer.allows(&Right { tenancy, ..right(asked) })
+        authorizer.allows(&Permission { tenancy, ..permission(request) })
     };
     assert!(!allows("default", "default", "service:write web"));
     assert!(allows("default", "team", "service:write web"));
@@ -274,8 +287,8 @@ fn namespaced_policy_applies_only_to_its_namespace() {
     let team = Tenancy { namespace: "team".into(), ..Tenancy::default() };
     let rules = Rules::parse_in(r#"key_prefix "" { policy = "write" }"#, &team).unwrap();
     let authorizer = Authorizer::new(rules, DefaultPolicy::Deny);
-    assert!(authorizer.allows(&Right { tenancy: team.clone(), ..right("key:write a") }));
-    assert!(!authorizer.allows(&right("key:write a")));
+    assert!(authorizer.allows(&Permission { tenancy: team.clone(), ..permission("key:write a") }));
+    assert!(!authorizer.allows(&permission("key:write a")));
     for text in [r#"operator = "write""#, r#"namespace "default" { acl = "write" }"#] {
         assert!(Rules::parse_in(text, &team).is_err(), "{text}");
     }
@@ -284,17 +297,19 @@ fn namespaced_policy_applies_only_to_its_namespace() {
 /// acl/A-28
 #[test]
 fn denial_messages_match_consul() {
-    let refusal = |asked: &str, accessor: &str| Lack::Right(right(asked)).refusal(accessor);
+    let denial = |request: &str, accessor: &str| {
+        MissingPermission::Permission(permission(request)).message(accessor)
+    };
     assert_eq!(
-        refusal("service:read web", "1"),
+        denial("service:read web", "1"),
         "Permission denied: token with AccessorID '1' lacks permission 'service:read' on \"web\""
     );
     assert_eq!(
-        refusal("operator:read", ANONYMOUS),
+        denial("operator:read", ANONYMOUS),
         "Permission denied: anonymous token lacks permission 'operator:read'. The anonymous token is used implicitly when a request does not specify a token."
     );
-    assert!(refusal("key:list", "1").ends_with("lacks permission 'key:list'"));
-    assert!(refusal("node:read-every", "1").ends_with("'node:read' on \"all nodes\""));
+    assert!(denial("key:list", "1").ends_with("lacks permission 'key:list'"));
+    assert!(denial("node:read-every", "1").ends_with("'node:read' on \"all nodes\""));
 }
 
 fn any_rules() -> impl Strategy<Value = Rules> {
@@ -321,23 +336,23 @@ proptest! {
         b in any_rules(),
         c in any_rules(),
     ) {
-        let kept = a.clone();
+        let original = a.clone();
         let merged = Rules::merged([&a, &b]);
         prop_assert_eq!(&merged, &Rules::merged([&b, &a]));
         prop_assert_eq!(Rules::merged([&merged, &c]), Rules::merged([&a, &Rules::merged([&b, &c])]));
         prop_assert_eq!(&Rules::merged([&merged, &a]), &merged);
         // Parsed policies are shared between tokens.
-        prop_assert_eq!(&a, &kept);
+        prop_assert_eq!(&a, &original);
     }
 
     #[test]
     fn finds_longest_prefix_match(labels in prop::collection::vec("[aäb]{0,4}", 0..12), name in "[aäb]{0,5}") {
-        let mut rules = labels::Labels::default();
+        let mut rules = labels::LabelRules::default();
         for label in &labels {
             rules.add(true, &label.as_str().into(), if label.len() % 2 == 0 { Level::Read } else { Level::Write });
         }
         let longest = labels.iter().filter(|label| name.starts_with(*label)).max_by_key(|label| label.len());
         let expected = longest.map(|label| if label.len() % 2 == 0 { Level::Read } else { Level::Write });
-        prop_assert_eq!(rules.about(&name), expected);
+        prop_assert_eq!(rules.level_for(&name), expected);
     }
 }

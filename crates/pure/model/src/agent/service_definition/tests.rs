@@ -50,29 +50,29 @@ fn sidecar_keeps_proxy_settings_and_inherits_locality() {
             "envoy_extensions": [{"name": "builtin/lua", "arguments": {"Script": "x"}}]}}},
     }));
     let sidecar = definition.unwrap().sidecar().unwrap().instance();
-    let printed = serde_json::to_value(&sidecar).unwrap();
-    assert_eq!(printed["Locality"], json!({"Region": "r", "Zone": "z"}));
-    let proxy = &printed["Proxy"];
+    let serialized = serde_json::to_value(&sidecar).unwrap();
+    assert_eq!(serialized["Locality"], json!({"Region": "r", "Zone": "z"}));
+    let proxy = &serialized["Proxy"];
     let capture = json!({"OutboundListenerPort": 808, "DialedDirectly": true});
     assert_eq!(proxy["TransparentProxy"], capture);
     assert_eq!(proxy["AccessLogs"], json!({"Enabled": true, "JSONFormat": "{}"}));
     let extension = json!({"Name": "builtin/lua", "Required": false, "Arguments": {"Script": "x"},
                            "ConsulVersion": "", "EnvoyVersion": ""});
     assert_eq!(proxy["EnvoyExtensions"], json!([extension]));
-    assert_eq!(serde_json::from_value::<crate::NodeService>(printed).unwrap(), sidecar);
+    assert_eq!(serde_json::from_value::<crate::NodeService>(serialized).unwrap(), sidecar);
 }
 
 #[test]
 fn errors_include_the_key_path() {
-    let refused = |json| ServiceDefinition::decode(&json).unwrap_err().to_string();
-    assert_eq!(refused(json!({"Name": 7})), r#""Name" expected a string, got a number"#);
+    let error = |json| ServiceDefinition::decode(&json).unwrap_err().to_string();
+    assert_eq!(error(json!({"Name": 7})), r#""Name" expected a string, got a number"#);
     let unknown =
         json!({"Connect": {"SidecarService": {"Proxy": {"Upstreams": [{"Where": "x"}]}}}});
-    let place = "Connect.SidecarService.Proxy.Upstreams[0].Where";
-    assert_eq!(refused(unknown), format!("invalid config key \"{place}\""));
-    let late = json!({"Checks": [{"DeregisterCriticalServiceAfter": "nope"}]});
-    let place = "Checks[0].DeregisterCriticalServiceAfter";
-    assert_eq!(refused(late), format!(r#""{place}": time: invalid duration "nope""#));
+    let path = "Connect.SidecarService.Proxy.Upstreams[0].Where";
+    assert_eq!(error(unknown), format!("invalid config key \"{path}\""));
+    let bad_duration = json!({"Checks": [{"DeregisterCriticalServiceAfter": "nope"}]});
+    let path = "Checks[0].DeregisterCriticalServiceAfter";
+    assert_eq!(error(bad_duration), format!(r#""{path}": time: invalid duration "nope""#));
 }
 
 fn any_json() -> impl Strategy<Value = Value> {

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use crate::agent::ServiceDefinition;
 
-fn text(json: Value) -> String {
+fn validation_message(json: Value) -> String {
     match ServiceDefinition::decode(&json).unwrap().validate() {
         Ok(()) => "fine".to_owned(),
         Err(error) => error.to_string(),
@@ -58,7 +58,7 @@ fn validates_typical_services() {
         ),
     ];
     for (json, expected) in cases {
-        assert_eq!(text(json), expected);
+        assert_eq!(validation_message(json), expected);
     }
 }
 
@@ -66,26 +66,32 @@ fn validates_typical_services() {
 fn validates_embedded_checks() {
     let invalid = "TTL must be > 0 for TTL checks";
     assert_eq!(
-        text(json!({"Name": "a", "Checks": [{"Name": "c"}]})),
+        validation_message(json!({"Name": "a", "Checks": [{"Name": "c"}]})),
         format!("Invalid check: {invalid}")
     );
     let sidecar = json!({"Name": "a", "Connect": {"SidecarService": {"Checks": [{"Name": "c"}]}}});
-    assert_eq!(text(sidecar), format!("Invalid check in sidecar_service: {invalid}"));
+    assert_eq!(validation_message(sidecar), format!("Invalid check in sidecar_service: {invalid}"));
     let status = json!({"Name": "a", "Check": {"TTL": "1s", "Status": "maintenance"}});
-    assert_eq!(text(status), "Status for checks must 'passing', 'warning', 'critical'");
+    assert_eq!(
+        validation_message(status),
+        "Status for checks must 'passing', 'warning', 'critical'"
+    );
 }
 
 #[test]
 fn validates_proxies_and_upstreams() {
     assert_eq!(
-        text(json!({"Name": "p", "Kind": "connect-proxy", "Connect": {"Native": true}})),
+        validation_message(
+            json!({"Name": "p", "Kind": "connect-proxy", "Connect": {"Native": true}})
+        ),
         "Validation failed: 4 errors occurred:\n\
          \t* Port or SocketPath must be set for a connect-proxy\n\
          \t* Proxy.DestinationServiceName must be non-empty for Connect proxy services\n\
          \t* A Proxy cannot also be Connect Native, only typical services\n\
          \t* Port or SocketPath must be set for a Connect native service.\n\n"
     );
-    let one = |problem: &str| format!("Validation failed: 1 error occurred:\n\t* {problem}\n\n");
+    let single_error =
+        |problem: &str| format!("Validation failed: 1 error occurred:\n\t* {problem}\n\n");
     let db = json!({"DestinationName": "db", "LocalBindPort": 9});
     let cases = [
         (
@@ -130,7 +136,7 @@ fn validates_proxies_and_upstreams() {
         ),
     ];
     for (list, expected) in cases {
-        assert_eq!(text(upstreams(list)), one(expected));
+        assert_eq!(validation_message(upstreams(list)), single_error(expected));
     }
 }
 
@@ -139,7 +145,7 @@ fn validates_exposed_paths() {
     let json = proxy(json!({"DestinationServiceName": "web", "Expose": {"Paths": [
         {"Path": "/a", "ListenerPort": 1}, {"Path": "", "ListenerPort": 1, "Protocol": "tcp"}]}}));
     assert_eq!(
-        text(json),
+        validation_message(json),
         "Validation failed: 3 errors occurred:\n\t* expose.paths: empty path exposed\n\
          \t* expose.paths: duplicate listener ports exposed\n\
          \t* protocol 'tcp' not supported for path: , must be in: [http http2]\n\n"
@@ -151,33 +157,33 @@ fn validates_gateways() {
     let json = json!({"Name": "gw", "Kind": "mesh-gateway", "Meta": {"consul-wan-federation": "1"},
                       "Proxy": {"LocalServicePort": 3}, "Connect": {"SidecarService": {}}});
     assert_eq!(
-        text(json),
+        validation_message(json),
         "Validation failed: 3 errors occurred:\n\t* Port must be non-zero for a mesh-gateway\n\
          \t* A mesh-gateway cannot have a sidecar service defined\n\
          \t* The Proxy.LocalServicePort configuration is invalid for a mesh-gateway\n\n"
     );
-    assert_eq!(text(json!({"Name": "gw", "Kind": "ingress-gateway"})), "fine");
+    assert_eq!(validation_message(json!({"Name": "gw", "Kind": "ingress-gateway"})), "fine");
 }
 
 #[test]
 fn validates_sidecars() {
-    assert_eq!(text(json!({"Name": "a", "Connect": {"SidecarService": {}}})), "fine");
+    assert_eq!(validation_message(json!({"Name": "a", "Connect": {"SidecarService": {}}})), "fine");
     let json = json!({"Name": "a", "Connect": {"SidecarService": {
         "ID": "mine", "Connect": {"SidecarService": {}}}}});
     assert_eq!(
-        text(json),
+        validation_message(json),
         "Validation failed: 2 errors occurred:\n\
          \t* A SidecarService cannot specify an ID as this is managed by the agent\n\
          \t* A SidecarService cannot have a nested SidecarService\n\n"
     );
     let json = json!({"Name": "a", "Connect": {"SidecarService": {"Meta": {"": "x"}}}});
     assert_eq!(
-        text(json),
+        validation_message(json),
         "Invalid SidecarService: Couldn't load metadata pair ('', 'x'): Key cannot be blank"
     );
     let json = json!({"Name": "a", "Connect": {"SidecarService": {"Proxy": {"Upstreams": [{}]}}}});
     assert_eq!(
-        text(json),
+        validation_message(json),
         "Failed Validation: 1 error occurred:\n\t* upstream destination name cannot be empty\n\n"
     );
 }

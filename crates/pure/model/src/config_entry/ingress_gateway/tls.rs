@@ -44,7 +44,7 @@ impl GatewayTls {
 }
 
 /// Returns whether `ClusterName` and `CertResource` are set, in that order.
-fn given(sds: Option<&GatewayTlsSds>) -> (bool, bool) {
+fn sds_fields_set(sds: Option<&GatewayTlsSds>) -> (bool, bool) {
     sds.map_or((false, false), |sds| (!sds.cluster_name.is_empty(), !sds.cert_resource.is_empty()))
 }
 
@@ -54,12 +54,13 @@ pub(super) fn certificate_problem(
     listener: &IngressListener,
     service: &IngressService,
 ) -> Option<String> {
-    let (gateway_cluster, gateway_certificate) = given(gateway.sds.as_ref());
-    let (cluster, certificate) = given(listener.tls.as_ref().and_then(|tls| tls.sds.as_ref()));
-    let (own_cluster, own_certificate) =
-        given(service.tls.as_ref().and_then(|tls| tls.sds.as_ref()));
+    let (gateway_cluster, gateway_certificate) = sds_fields_set(gateway.sds.as_ref());
+    let (cluster, certificate) =
+        sds_fields_set(listener.tls.as_ref().and_then(|tls| tls.sds.as_ref()));
+    let (service_cluster, service_certificate) =
+        sds_fields_set(service.tls.as_ref().and_then(|tls| tls.sds.as_ref()));
     let on_port = format!("listener on port {}", listener.port);
-    let behind = format!("service {:?} on {on_port}", &*service.name);
+    let on_service = format!("service {:?} on {on_port}", &*service.name);
     let text = if !gateway_cluster && gateway_certificate {
         "TLS.SDS.ClusterName is required if CertResource is set".to_owned()
     } else if gateway_cluster && !gateway_certificate && !certificate {
@@ -68,12 +69,12 @@ pub(super) fn certificate_problem(
         format!("TLS.SDS.CertResource is required if ClusterName is set for listener ({on_port})")
     } else if certificate && !cluster && !gateway_cluster {
         format!("TLS.SDS.ClusterName is required if CertResource is set ({on_port})")
-    } else if own_certificate && service.hosts.is_empty() {
+    } else if service_certificate && service.hosts.is_empty() {
         format!(
-            "A service specifying TLS.SDS.CertResource must have at least one item in Hosts ({behind})"
+            "A service specifying TLS.SDS.CertResource must have at least one item in Hosts ({on_service})"
         )
-    } else if own_certificate && !own_cluster && !cluster && !gateway_cluster {
-        format!("TLS.SDS.ClusterName is required if CertResource is set ({behind})")
+    } else if service_certificate && !service_cluster && !cluster && !gateway_cluster {
+        format!("TLS.SDS.ClusterName is required if CertResource is set ({on_service})")
     } else {
         return None;
     };

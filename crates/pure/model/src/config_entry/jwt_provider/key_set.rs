@@ -125,9 +125,9 @@ impl RemoteKeySet {
                 "Remote JWKS URI is invalid: parse {uri:?}: invalid URI for request, uri: {uri}"
             ));
         }
-        let wait = self.retry_policy.as_ref().and_then(|policy| policy.back_off.as_ref());
-        if wait.is_some_and(|wait| {
-            wait.max_interval != GoDuration::ZERO && wait.base_interval > wait.max_interval
+        let backoff = self.retry_policy.as_ref().and_then(|policy| policy.back_off.as_ref());
+        if backoff.is_some_and(|backoff| {
+            backoff.max_interval != GoDuration::ZERO && backoff.base_interval > backoff.max_interval
         }) {
             let text = "retry policy backoff's MaxInterval should be greater or equal to \
                         BaseInterval";
@@ -148,9 +148,9 @@ impl KeySetCluster {
         let text = match (&certificates.provider, &certificates.trusted_ca) {
             (Some(_), None) => return None,
             (None, Some(ca)) => {
-                let given =
+                let sources =
                     [&ca.filename, &ca.environment_variable, &ca.inline_string, &ca.inline_bytes];
-                if given.iter().filter(|text| !text.is_empty()).count() == 1 {
+                if sources.iter().filter(|text| !text.is_empty()).count() == 1 {
                     return None;
                 }
                 "must specify exactly one of: Filename, EnvironmentVariable, InlineString or InlineBytes for JWKS' TrustedCA"

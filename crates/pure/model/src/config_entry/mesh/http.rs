@@ -8,18 +8,18 @@ use crate::{
     Str,
     config_entry::{
         reading::flag,
-        refusal::{InvalidEntry, refuse},
+        validation::{InvalidEntry, reject},
     },
 };
 
-const SLASHES: [&str; 5] = [
+const ESCAPED_SLASH_ACTIONS: [&str; 5] = [
     "IMPLEMENTATION_SPECIFIC_DEFAULT",
     "KEEP_UNCHANGED",
     "REJECT_REQUEST",
     "UNESCAPE_AND_REDIRECT",
     "UNESCAPE_AND_FORWARD",
 ];
-const UNDERSCORES: [&str; 3] = ["ALLOW", "REJECT_REQUEST", "DROP_HEADER"];
+const UNDERSCORE_ACTIONS: [&str; 3] = ["ALLOW", "REJECT_REQUEST", "DROP_HEADER"];
 
 /// HTTP settings of the mesh.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -72,13 +72,21 @@ impl MeshHttp {
             return Ok(());
         };
         let actions: [(&str, &str, &[&str]); 2] = [
-            ("PathWithEscapedSlashesAction", &rules.path_with_escaped_slashes_action, &SLASHES),
-            ("HeadersWithUnderscoresAction", &rules.headers_with_underscores_action, &UNDERSCORES),
+            (
+                "PathWithEscapedSlashesAction",
+                &rules.path_with_escaped_slashes_action,
+                &ESCAPED_SLASH_ACTIONS,
+            ),
+            (
+                "HeadersWithUnderscoresAction",
+                &rules.headers_with_underscores_action,
+                &UNDERSCORE_ACTIONS,
+            ),
         ];
         for (name, action, known) in actions {
             if !action.is_empty() && !known.contains(&action) {
                 let known = known.join(", ");
-                return refuse(format!(
+                return reject(format!(
                     "error in HTTP incoming request normalization configuration: no matching {name} value found for \
                      {action}, please specify one of [{known}]"
                 ));

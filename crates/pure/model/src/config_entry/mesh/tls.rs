@@ -5,7 +5,7 @@ use syntax::decoder::Fields;
 
 use crate::{
     Str,
-    config_entry::refusal::{InvalidEntry, refuse},
+    config_entry::validation::{InvalidEntry, reject},
 };
 
 /// Accepted TLS versions in the order used in error messages: `TLS_AUTO`, then oldest to newest.
@@ -71,7 +71,7 @@ impl MeshTls {
     pub(super) fn check(&self) -> Result<(), InvalidEntry> {
         for (direction, tls) in [("incoming", &self.incoming), ("outgoing", &self.outgoing)] {
             if let Some(problem) = tls.as_ref().and_then(MeshDirectionalTls::problem) {
-                return refuse(format!("error in {direction} TLS configuration: {problem}"));
+                return reject(format!("error in {direction} TLS configuration: {problem}"));
             }
         }
         Ok(())

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use syntax::{decoder::Fields, duration::GoDuration, multierror::format_errors};
 
-use super::is_balance;
+use super::is_balance_strategy;
 use crate::{
     Str,
     catalog::MeshGatewayMode,
@@ -174,7 +174,7 @@ impl UpstreamSettings {
         let check = self.passive_health_check.as_ref().and_then(PassiveHealthCheck::problem);
         let limits = self.limits.as_ref().and_then(UpstreamLimits::problem);
         let balance = &self.balance_outbound_connections;
-        let balance = (!is_balance(balance))
+        let balance = (!is_balance_strategy(balance))
             .then(|| format!("invalid value for balance_outbound_connections: {balance}"));
         let problems = check.into_iter().chain(limits).map(str::to_owned).chain(balance);
         let problems: Vec<String> = problems.collect();
@@ -209,14 +209,14 @@ impl PassiveHealthCheck {
     }
 
     fn problem(&self) -> Option<&'static str> {
-        let too_much = |percent: Option<u32>| percent.is_some_and(|percent| percent > PERCENT);
+        let exceeds_100 = |percent: Option<u32>| percent.is_some_and(|percent| percent > PERCENT);
         if self.interval < GoDuration::ZERO {
             Some("passive health check interval cannot be negative")
-        } else if too_much(self.enforcing_consecutive_5xx) {
+        } else if exceeds_100(self.enforcing_consecutive_5xx) {
             Some(
                 "passive health check enforcing_consecutive_5xx must be a percentage between 0 and 100",
             )
-        } else if too_much(self.max_ejection_percent) {
+        } else if exceeds_100(self.max_ejection_percent) {
             Some("passive health check max_ejection_percent must be a percentage between 0 and 100")
         } else if self.base_ejection_time.is_some_and(|time| time < GoDuration::ZERO) {
             Some("passive health check base_ejection_time cannot be negative")

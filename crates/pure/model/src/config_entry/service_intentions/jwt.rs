@@ -5,7 +5,7 @@ use syntax::decoder::Fields;
 
 use crate::{
     Str,
-    config_entry::refusal::{InvalidEntry, refuse_all},
+    config_entry::validation::{InvalidEntry, reject_all},
 };
 
 /// Requires a valid JWT from one of the listed providers.
@@ -58,6 +58,6 @@ impl JwtRequirement {
         let nameless = self.providers.iter().filter(|provider| provider.name.is_empty());
         let problems: Vec<String> =
             nameless.map(|_| "JWT provider name is required".to_owned()).collect();
-        refuse_all(&problems)
+        reject_all(&problems)
     }
 }

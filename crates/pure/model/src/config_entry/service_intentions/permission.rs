@@ -10,7 +10,7 @@ use crate::{
     Str,
     config_entry::{
         reading::flag,
-        refusal::{InvalidEntry, refuse},
+        validation::{InvalidEntry, reject},
     },
     shape,
 };
@@ -22,7 +22,7 @@ pub(in crate::config_entry) const METHODS: [&str; 9] =
 /// Allows or denies the HTTP requests that match.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-pub struct Permission {
+pub struct IntentionPermission {
     /// Always set in a valid entry.
     pub action: Option<Action>,
     /// Match conditions. Always set and non-empty in a valid entry.
@@ -78,7 +78,7 @@ pub struct HeaderPermission {
     pub ignore_case: bool,
 }
 
-impl Permission {
+impl IntentionPermission {
     pub(super) fn read(fields: &mut Fields<'_, '_>) -> Self {
         Self {
             action: Action::read(&fields.text("Action")),
@@ -93,12 +93,14 @@ impl Permission {
         }
     }
 
-    pub(super) fn check(&self, at: &str) -> Result<(), InvalidEntry> {
+    pub(super) fn check(&self, field_path: &str) -> Result<(), InvalidEntry> {
         if self.action.is_none() {
-            return refuse(format!("{at}.Action must be set to 'allow' or 'deny'"));
+            return reject(format!("{field_path}.Action must be set to 'allow' or 'deny'"));
         }
-        let Some(http) = &self.http else { return refuse(format!("{at}.HTTP is required")) };
-        http.check(&format!("{at}.HTTP"))?;
+        let Some(http) = &self.http else {
+            return reject(format!("{field_path}.HTTP is required"));
+        };
+        http.check(&format!("{field_path}.HTTP"))?;
         self.jwt.as_ref().map_or(Ok(()), JwtRequirement::check)
     }
 }
@@ -114,35 +116,37 @@ impl HttpPermission {
         }
     }
 
-    fn check(&self, at: &str) -> Result<(), InvalidEntry> {
+    fn check(&self, field_path: &str) -> Result<(), InvalidEntry> {
         for (name, path) in [("PathExact", &self.path_exact), ("PathPrefix", &self.path_prefix)] {
             if !path.is_empty() && !path.starts_with('/') {
-                return refuse(format!("{at}.{name} doesn't start with '/': {path:?}"));
+                return reject(format!("{field_path}.{name} doesn't start with '/': {path:?}"));
             }
         }
         let paths = [&self.path_exact, &self.path_prefix, &self.path_regex];
         let paths = paths.iter().filter(|path| !path.is_empty()).count();
         if paths > 1 {
-            return refuse(format!(
-                "{at} should only contain at most one of PathExact, PathPrefix, or PathRegex"
+            return reject(format!(
+                "{field_path} should only contain at most one of PathExact, PathPrefix, or PathRegex"
             ));
         }
         for (k, header) in self.header.iter().enumerate() {
             if let Some(problem) = header.problem() {
-                return refuse(format!("{at}.Header[{k}] {problem}"));
+                return reject(format!("{field_path}.Header[{k}] {problem}"));
             }
         }
         let mut seen = BTreeSet::new();
         for method in &self.methods {
             if !METHODS.contains(&&**method) {
-                return refuse(format!("{at}.Methods contains an invalid method {method:?}"));
+                return reject(format!(
+                    "{field_path}.Methods contains an invalid method {method:?}"
+                ));
             }
             if !seen.insert(method) {
-                return refuse(format!("{at}.Methods contains {method:?} more than once"));
+                return reject(format!("{field_path}.Methods contains {method:?} more than once"));
             }
         }
         if paths == 0 && self.header.is_empty() && self.methods.is_empty() {
-            return refuse(format!("{at} should not be empty"));
+            return reject(format!("{field_path} should not be empty"));
         }
         Ok(())
     }
@@ -165,10 +169,10 @@ impl HeaderPermission {
 
     fn problem(&self) -> Option<&'static str> {
         let texts = [&self.exact, &self.regex, &self.prefix, &self.suffix, &self.contains];
-        let asked = texts.iter().filter(|text| !text.is_empty()).count();
+        let matcher_count = texts.iter().filter(|text| !text.is_empty()).count();
         if self.name.is_empty() {
             Some("missing required Name field")
-        } else if asked + usize::from(self.present) != 1 {
+        } else if matcher_count + usize::from(self.present) != 1 {
             Some("should only contain one of Present, Exact, Prefix, Suffix, Contains, or Regex")
         } else if self.ignore_case && (self.present || !self.regex.is_empty()) {
             Some("should set one of Exact, Prefix, Suffix, or Contains when using IgnoreCase")

@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use syntax::decoder::{Fields, Problem};
 
-use super::{Permission, partial_wildcard, precedence};
+use super::{IntentionPermission, partial_wildcard, precedence};
 use crate::{
     Str, Timestamp,
     config_entry::{
         EntryTenancy,
         reading::time,
-        refusal::{InvalidEntry, MAX_META_VALUE, refuse},
+        validation::{InvalidEntry, MAX_META_VALUE, reject},
     },
     stored_times::optional_time_text,
     tenancy::DEFAULT,
@@ -39,7 +39,7 @@ pub struct Source {
     pub action: Option<Action>,
     /// L7 permissions. The first match wins.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub permissions: Vec<Permission>,
+    pub permissions: Vec<IntentionPermission>,
     /// 9 for exact to exact, 8 for `*` to exact, 6 for exact to `*`, 5 for `*` to `*`; one less for
     /// a wildcard namespace.
     #[serde(default)]
@@ -88,24 +88,24 @@ impl Action {
 }
 
 impl Source {
-    pub(super) fn read(fields: &mut Fields<'_, '_>, more: &mut Vec<Problem>) -> Self {
+    pub(super) fn read(fields: &mut Fields<'_, '_>, problems: &mut Vec<Problem>) -> Self {
         fields.ignore(&["Precedence"]);
-        let permissions = fields.objects("Permissions", Permission::read);
+        let permissions = fields.objects("Permissions", IntentionPermission::read);
         let text = fields.text("Action");
         // Any action is invalid alongside permissions, so an unparsable one must not be treated as
         // absent.
-        let beside = (!text.is_empty() && !permissions.is_empty()).then_some(Action::Deny);
+        let invalid_action = (!text.is_empty() && !permissions.is_empty()).then_some(Action::Deny);
         Self {
             name: fields.text("Name"),
-            action: Action::read(&text).or(beside),
+            action: Action::read(&text).or(invalid_action),
             permissions,
             precedence: 0,
             legacy_id: fields.text("LegacyID"),
             kind: fields.text("Type"),
             description: fields.text("Description"),
             legacy_meta: fields.text_map("LegacyMeta"),
-            legacy_create_time: time(fields, "LegacyCreateTime", more),
-            legacy_update_time: time(fields, "LegacyUpdateTime", more),
+            legacy_create_time: time(fields, "LegacyCreateTime", problems),
+            legacy_update_time: time(fields, "LegacyUpdateTime", problems),
             namespace: fields.text("Namespace"),
             partition: fields.text("Partition"),
             peer: fields.text("Peer"),
@@ -119,11 +119,11 @@ impl Source {
         if self.kind.is_empty() {
             self.kind = KIND.into();
         }
-        let unnamed = match self.peer.is_empty() {
+        let implied_namespace = match self.peer.is_empty() {
             true => &**tenancy.namespace(),
             false => DEFAULT,
         };
-        if &*self.namespace == unnamed {
+        if &*self.namespace == implied_namespace {
             self.namespace = Str::default();
         }
         if self.partition == *tenancy.partition() {
@@ -133,7 +133,7 @@ impl Source {
         self.legacy_id = Str::default();
         self.legacy_create_time = None;
         self.legacy_update_time = None;
-        self.permissions.iter_mut().for_each(Permission::normalise);
+        self.permissions.iter_mut().for_each(IntentionPermission::normalise);
     }
 
     pub(super) fn check(&self, i: usize, destination: &str) -> Result<(), InvalidEntry> {
@@ -143,11 +143,11 @@ impl Source {
         } else if !self.sameness_group.is_empty() {
             ".SamenessGroup: Sameness groups are a Consul Enterprise feature. "
         } else if let Some(text) = partial_wildcard(&self.name) {
-            return refuse(format!("{at}.Name: {text}"));
+            return reject(format!("{at}.Name: {text}"));
         } else if let Some(text) = partial_wildcard(&self.namespace) {
-            return refuse(format!("{at}.Namespace: {text}"));
+            return reject(format!("{at}.Namespace: {text}"));
         } else if &*self.namespace == "*" && &*self.name != "*" {
-            return refuse(format!(
+            return reject(format!(
                 "{at}.Name: exact value cannot follow wildcard namespace; write '*' too"
             ));
         } else if !self.peer.is_empty() && !self.partition.is_empty() {
@@ -157,7 +157,7 @@ impl Source {
         } else if self.peer.contains('*') {
             ".Peer: cannot use wildcard '*' in peer"
         } else if self.description.len() > MAX_META_VALUE {
-            return refuse(format!("{at}.Description exceeds maximum length {MAX_META_VALUE}"));
+            return reject(format!("{at}.Description exceeds maximum length {MAX_META_VALUE}"));
         } else if !self.legacy_meta.is_empty() {
             ".LegacyMeta must be omitted"
         } else if self.permissions.is_empty() && self.action.is_none() {
@@ -174,6 +174,6 @@ impl Source {
             }
             return Ok(());
         };
-        refuse(format!("{at}{problem}"))
+        reject(format!("{at}{problem}"))
     }
 }

@@ -6,7 +6,7 @@ use syntax::decoder::Fields;
 use super::{FailoverPolicy, ServiceResolver};
 use crate::{
     Str,
-    config_entry::refusal::{InvalidEntry, refuse},
+    config_entry::validation::{InvalidEntry, reject},
 };
 
 /// Failover destinations: either one service in a list of datacenters, or a list of targets.
@@ -71,44 +71,46 @@ impl Failover {
     }
 
     pub(super) fn check(&self, subset: &str, entry: &ServiceResolver) -> Result<(), InvalidEntry> {
-        let bad = format!("Bad Failover[{subset:?}]");
+        let prefix = format!("Bad Failover[{subset:?}]");
         if !self.sameness_group.is_empty() {
-            return refuse(format!("{bad}: Setting SamenessGroup requires Consul Enterprise"));
+            return reject(format!("{prefix}: Setting SamenessGroup requires Consul Enterprise"));
         }
         if subset != "*" && !entry.has_subset(subset) {
-            return refuse(format!("{bad}: not a valid subset subset"));
+            return reject(format!("{prefix}: not a valid subset subset"));
         }
         if *self == (Self { policy: self.policy.clone(), ..Self::default() }) {
-            return refuse(format!(
-                "{bad}: one of Service, ServiceSubset, Namespace, Targets, SamenessGroup, or Datacenters is required"
+            return reject(format!(
+                "{prefix}: one of Service, ServiceSubset, Namespace, Targets, SamenessGroup, or Datacenters is required"
             ));
         }
         if self.policy.as_ref().is_some_and(|policy| !policy.mode.is_empty()) {
-            return refuse(format!("{bad}: Setting failover policies requires Consul Enterprise"));
-        }
-        if entry.lacks(&self.service, &self.service_subset) {
-            let (subset, service) = (&*self.service_subset, &*self.service);
-            return refuse(format!(
-                "{bad}: ServiceSubset {subset:?} is not a valid subset of {service:?}"
+            return reject(format!(
+                "{prefix}: Setting failover policies requires Consul Enterprise"
             ));
         }
-        let besides_targets = [
+        if entry.lacks_subset(&self.service, &self.service_subset) {
+            let (subset, service) = (&*self.service_subset, &*self.service);
+            return reject(format!(
+                "{prefix}: ServiceSubset {subset:?} is not a valid subset of {service:?}"
+            ));
+        }
+        let exclusive_fields = [
             ("Datacenters", self.datacenters.is_empty()),
             ("ServiceSubset", self.service_subset.is_empty()),
             ("Service", self.service.is_empty()),
             ("Namespace", self.namespace.is_empty()),
         ];
-        let besides = besides_targets.iter().find(|(_, absent)| !absent);
-        if let Some((name, _)) = besides.filter(|_| !self.targets.is_empty()) {
-            return refuse(format!("{bad}: Targets cannot be set with {name}"));
+        let conflict = exclusive_fields.iter().find(|(_, absent)| !absent);
+        if let Some((name, _)) = conflict.filter(|_| !self.targets.is_empty()) {
+            return reject(format!("{prefix}: Targets cannot be set with {name}"));
         }
         for (i, target) in self.targets.iter().enumerate() {
             if let Some(problem) = target.problem(entry) {
-                return refuse(format!("{bad}.Targets[{i}]: {problem}"));
+                return reject(format!("{prefix}.Targets[{i}]: {problem}"));
             }
         }
         if self.datacenters.iter().any(|datacenter| datacenter.is_empty()) {
-            return refuse(format!("{bad}.Datacenters: found empty datacenter"));
+            return reject(format!("{prefix}.Datacenters: found empty datacenter"));
         }
         Ok(())
     }
@@ -134,7 +136,7 @@ impl FailoverTarget {
             "Peer cannot be set with ServiceSubset"
         } else if peered && !self.datacenter.is_empty() {
             "Peer cannot be set with Datacenter"
-        } else if entry.lacks(&self.service, &self.service_subset) {
+        } else if entry.lacks_subset(&self.service, &self.service_subset) {
             let (subset, name) = (&*self.service_subset, &*entry.name);
             return Some(format!("ServiceSubset {subset:?} is not a valid subset of {name:?}"));
         } else {

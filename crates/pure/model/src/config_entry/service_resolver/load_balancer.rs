@@ -7,7 +7,7 @@ use crate::{
     Str,
     config_entry::{
         reading::flag,
-        refusal::{InvalidEntry, refuse},
+        validation::{InvalidEntry, reject},
     },
     shape,
     stored_times::nanoseconds,
@@ -113,7 +113,7 @@ impl LoadBalancer {
     pub(super) fn check(&self) -> Result<(), InvalidEntry> {
         let policy = &*self.policy;
         if !matches!(policy, "" | "random" | "round_robin" | LEAST_REQUEST | RING_HASH | MAGLEV) {
-            return refuse(format!("Bad LoadBalancer policy: {policy:?} is not supported"));
+            return reject(format!("Bad LoadBalancer policy: {policy:?} is not supported"));
         }
         let misplaced = if policy != RING_HASH && self.ring_hash_config.is_some() {
             Some("RingHashConfig")
@@ -123,18 +123,18 @@ impl LoadBalancer {
             None
         };
         if let Some(name) = misplaced {
-            return refuse(format!(
+            return reject(format!(
                 "Bad LoadBalancer configuration. {name} specified for incompatible load balancing policy {policy:?}"
             ));
         }
         if !matches!(policy, RING_HASH | MAGLEV) && !self.hash_policies.is_empty() {
-            return refuse(format!(
+            return reject(format!(
                 "Bad LoadBalancer configuration: HashPolicies specified for non-hash-based Policy: {policy:?}"
             ));
         }
         for (i, policy) in self.hash_policies.iter().enumerate() {
             if let Some(problem) = policy.problem() {
-                return refuse(format!("Bad LoadBalancer HashPolicy[{i}]: {problem}"));
+                return reject(format!("Bad LoadBalancer HashPolicy[{i}]: {problem}"));
             }
         }
         Ok(())
@@ -157,16 +157,16 @@ impl HashPolicy {
     }
 
     fn problem(&self) -> Option<String> {
-        let (field, named) = (&*self.field, !self.field_value.is_empty());
+        let (field, has_value) = (&*self.field, !self.field_value.is_empty());
         let text = if !matches!(field, "" | "header" | COOKIE | "query_parameter") {
             format!("{field:?} is not a supported field")
         } else if self.source_ip && !field.is_empty() {
             format!("A single hash policy cannot hash both a source address and a {field:?}")
-        } else if self.source_ip && named {
+        } else if self.source_ip && has_value {
             "A FieldValue cannot be specified when hashing SourceIP".to_owned()
-        } else if !field.is_empty() && !named {
+        } else if !field.is_empty() && !has_value {
             format!("Field {field:?} was specified without a FieldValue")
-        } else if field.is_empty() && named {
+        } else if field.is_empty() && has_value {
             "FieldValue requires a Field to apply to".to_owned()
         } else {
             let cookie = self.cookie_config.as_ref()?;

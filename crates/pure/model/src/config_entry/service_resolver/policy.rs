@@ -5,7 +5,7 @@ use syntax::decoder::Fields;
 
 use crate::{
     Str,
-    config_entry::refusal::{InvalidEntry, refuse},
+    config_entry::validation::{InvalidEntry, reject},
 };
 
 /// The order in which failover targets are tried.
@@ -37,7 +37,7 @@ impl FailoverPolicy {
     pub(in crate::config_entry) fn check(&self) -> Result<(), InvalidEntry> {
         match &*self.mode {
             "" | "sequential" | "order-by-locality" => Ok(()),
-            _ => refuse(
+            _ => reject(
                 "Failover-policy mode must be one of '', 'sequential', or 'order-by-locality'",
             ),
         }
@@ -53,6 +53,6 @@ impl PrioritizeByLocality {
         if self.mode.is_empty() {
             return Ok(());
         }
-        refuse("Prioritize-by-locality requires Consul Enterprise ")
+        reject("Prioritize-by-locality requires Consul Enterprise ")
     }
 }

@@ -6,7 +6,7 @@ use syntax::decoder::Fields;
 use super::ServiceResolver;
 use crate::{
     Str,
-    config_entry::refusal::{InvalidEntry, refuse},
+    config_entry::validation::{InvalidEntry, reject},
 };
 
 /// The target resolved in place of a service. At least one field must be set.
@@ -50,34 +50,34 @@ impl Redirect {
 
     pub(super) fn check(&self, entry: &ServiceResolver) -> Result<(), InvalidEntry> {
         if !self.sameness_group.is_empty() {
-            return refuse("Redirect: Setting SamenessGroup requires Consul Enterprise");
+            return reject("Redirect: Setting SamenessGroup requires Consul Enterprise");
         }
         if !entry.failover.is_empty() {
-            return refuse("Redirect and Failover cannot both be set");
+            return reject("Redirect and Failover cannot both be set");
         }
         if *self == Self::default() {
-            return refuse("Redirect is empty");
+            return reject("Redirect is empty");
         }
         let peered = !self.peer.is_empty();
         let subset = &*self.service_subset;
         if peered && !subset.is_empty() {
-            return refuse("Redirect.Peer cannot be set with Redirect.ServiceSubset");
+            return reject("Redirect.Peer cannot be set with Redirect.ServiceSubset");
         }
         if peered && !self.datacenter.is_empty() {
-            return refuse("Redirect.Peer cannot be set with Redirect.Datacenter");
+            return reject("Redirect.Peer cannot be set with Redirect.Datacenter");
         }
         if peered && !self.partition.is_empty() {
-            return refuse("Redirect.Peer cannot be set with Redirect.Partition");
+            return reject("Redirect.Peer cannot be set with Redirect.Partition");
         }
         if self.service.is_empty() && !subset.is_empty() {
-            return refuse("Redirect.ServiceSubset defined without Redirect.Service");
+            return reject("Redirect.ServiceSubset defined without Redirect.Service");
         }
         if self.service.is_empty() && peered {
-            return refuse("Redirect.Peer defined without Redirect.Service");
+            return reject("Redirect.Peer defined without Redirect.Service");
         }
-        if entry.lacks(&self.service, subset) {
+        if entry.lacks_subset(&self.service, subset) {
             let name = &*entry.name;
-            return refuse(format!(
+            return reject(format!(
                 "Redirect.ServiceSubset {subset:?} is not a valid subset of {name:?}"
             ));
         }

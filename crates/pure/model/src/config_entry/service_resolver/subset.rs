@@ -10,7 +10,7 @@ use crate::{
     Str,
     config_entry::{
         reading::flag,
-        refusal::{InvalidEntry, refuse},
+        validation::{InvalidEntry, reject},
     },
     label::is_label,
     shape,
@@ -37,10 +37,10 @@ impl Subset {
 
     pub(super) fn check(&self, name: &str) -> Result<(), InvalidEntry> {
         if name.is_empty() {
-            return refuse("Subset defined with empty name");
+            return reject("Subset defined with empty name");
         }
         if let Some(problem) = name_problem(name) {
-            return refuse(format!("Subset {name:?} is invalid: {problem}"));
+            return reject(format!("Subset {name:?} is invalid: {problem}"));
         }
         // As in Consul, only the syntax is checked here. Field names are checked when the filter is
         // evaluated.
@@ -48,7 +48,7 @@ impl Subset {
             Err(FilterError(
                 problem @ (Problem::Syntax { .. } | Problem::TooLong | Problem::TooDeep),
             )) => {
-                refuse(format!("Filter for subset {name:?} is not a valid expression: {problem}"))
+                reject(format!("Filter for subset {name:?} is not a valid expression: {problem}"))
             }
             _ => Ok(()),
         }

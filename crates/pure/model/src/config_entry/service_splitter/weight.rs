@@ -13,8 +13,8 @@ pub struct Weight(i32);
 
 impl Weight {
     /// Converts a percentage, rounding to two decimal places.
-    fn of_percents(percents: f64) -> Self {
-        Self((percents * 100.0).round() as i32)
+    fn from_percent(percent: f64) -> Self {
+        Self((percent * 100.0).round() as i32)
     }
 
     /// Returns this percentage of `whole`, rounded.
@@ -34,7 +34,7 @@ impl FromStr for Weight {
     type Err = ParseFloatError;
 
     fn from_str(text: &str) -> Result<Self, ParseFloatError> {
-        text.parse().map(Self::of_percents)
+        text.parse().map(Self::from_percent)
     }
 }
 
@@ -55,6 +55,6 @@ impl Serialize for Weight {
 
 impl<'de> Deserialize<'de> for Weight {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        f64::deserialize(deserializer).map(Self::of_percents)
+        f64::deserialize(deserializer).map(Self::from_percent)
     }
 }

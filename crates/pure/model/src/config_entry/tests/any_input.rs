@@ -51,10 +51,10 @@ fn mutated() -> impl Strategy<Value = Value> {
     let samples: Vec<Value> =
         samples::all().iter().map(|entry| serde_json::to_value(entry).unwrap()).collect();
     (select(samples), any::<prop::sample::Index>(), any_value()).prop_map(
-        |(mut json, place, new)| {
+        |(mut json, index, new)| {
             let mut paths = Vec::new();
             pointers("", &json, &mut paths);
-            if let Some(value) = json.pointer_mut(place.get::<String>(&paths)) {
+            if let Some(value) = json.pointer_mut(index.get::<String>(&paths)) {
                 *value = new;
             }
             json

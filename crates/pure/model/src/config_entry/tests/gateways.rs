@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{hcl, refusal, routing::printed};
+use super::{hcl, routing::to_json, validation_error};
 
 const INGRESS: &str = r#"
 Kind = "ingress-gateway"
@@ -100,7 +100,7 @@ pub(super) const ALL: [&str; 7] =
 
 #[test]
 fn gateways_serialize_with_consul_keys_and_defaults() {
-    let ingress = printed(INGRESS);
+    let ingress = to_json(INGRESS);
     assert_eq!(ingress["TLS"], json!({"Enabled": true, "TLSMinVersion": "TLSv1_2"}));
     assert_eq!(ingress["Defaults"]["MaxPendingRequests"], 0);
     assert_eq!(
@@ -109,14 +109,14 @@ fn gateways_serialize_with_consul_keys_and_defaults() {
     );
     assert_eq!(ingress["Listeners"][1]["Protocol"], "http");
     assert_eq!(
-        printed(TERMINATING)["Services"],
+        to_json(TERMINATING)["Services"],
         json!([
             {"Name": "billing", "CAFile": "/etc/ca.pem", "CertFile": "/etc/cert.pem",
                 "KeyFile": "/etc/key.pem", "SNI": "billing.example.com"},
             {"Name": "*", "CAFile": "/etc/common-ca.pem", "DisableAutoHostRewrite": true},
         ])
     );
-    let api = printed(API);
+    let api = to_json(API);
     assert_eq!(api["Status"], json!({"Conditions": null}));
     let certificate =
         json!({"Kind": "inline-certificate", "Name": "my-certificate", "SectionName": ""});
@@ -130,7 +130,7 @@ fn gateways_serialize_with_consul_keys_and_defaults() {
 
 #[test]
 fn routes_serialize_with_consul_keys_and_defaults() {
-    let route = printed(HTTP_ROUTE);
+    let route = to_json(HTTP_ROUTE);
     let rule = &route["Rules"][0];
     assert_eq!(rule["Matches"][0]["Method"], "GET");
     assert_eq!(
@@ -148,7 +148,7 @@ fn routes_serialize_with_consul_keys_and_defaults() {
     let weights = rule["Services"].as_array().unwrap().iter().map(|service| &service["Weight"]);
     assert_eq!(weights.collect::<Vec<_>>(), [3, 1]);
     assert_eq!(
-        printed(TCP_ROUTE),
+        to_json(TCP_ROUTE),
         json!({"Kind": "tcp-route", "Name": "my-tcp-route",
             "Parents": [{"Kind": "api-gateway", "Name": "my-gateway", "SectionName": "tcp"}],
             "Services": [{"Name": "db"}], "Status": {"Conditions": null}})
@@ -159,30 +159,34 @@ fn routes_serialize_with_consul_keys_and_defaults() {
 fn private_key_is_serialized_but_redacted_in_debug() {
     let entry = hcl(INLINE_CERTIFICATE).unwrap();
     let key = "bm90IGEgcmVhbCBrZXk=";
-    assert!(printed(INLINE_CERTIFICATE)["PrivateKey"].as_str().unwrap().contains(key));
+    assert!(to_json(INLINE_CERTIFICATE)["PrivateKey"].as_str().unwrap().contains(key));
     assert!(!format!("{entry:?}").contains(key));
-    let refused = refusal(json!({"Kind": "inline-certificate", "Name": "x", "PrivateKey": key}));
-    assert_eq!(refused, "failed to parse private key PEM");
+    let error =
+        validation_error(json!({"Kind": "inline-certificate", "Name": "x", "PrivateKey": key}));
+    assert_eq!(error, "failed to parse private key PEM");
     let key = "-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----";
-    let refused = refusal(json!({"Kind": "inline-certificate", "Name": "x", "PrivateKey": key}));
-    assert_eq!(refused, "failed to parse certificate PEM");
+    let error =
+        validation_error(json!({"Kind": "inline-certificate", "Name": "x", "PrivateKey": key}));
+    assert_eq!(error, "failed to parse certificate PEM");
 }
 
 #[test]
 fn ingress_gateway_errors_match_consul() {
-    let refused = |tls: Value, listeners: Value| {
-        refusal(json!({"Kind": "ingress-gateway", "Name": "x", "TLS": tls, "Listeners": listeners}))
+    let error = |tls: Value, listeners: Value| {
+        validation_error(
+            json!({"Kind": "ingress-gateway", "Name": "x", "TLS": tls, "Listeners": listeners}),
+        )
     };
     let service = |protocol: &str, service: Value| {
-        refused(json!({}), json!([{"Port": 80, "Protocol": protocol, "Services": [service]}]))
+        error(json!({}), json!([{"Port": 80, "Protocol": protocol, "Services": [service]}]))
     };
     let web = json!([{"Name": "web"}]);
-    for (refused, text) in [
+    for (error, text) in [
         (
-            refused(json!({}), json!([{"Port": 1, "Services": web}, {"Port": 1, "Services": web}])),
+            error(json!({}), json!([{"Port": 1, "Services": web}, {"Port": 1, "Services": web}])),
             "port 1 declared on two listeners",
         ),
-        (refused(json!({}), json!([{"Port": 1}])), "No service declared for listener with port 1"),
+        (error(json!({}), json!([{"Port": 1}])), "No service declared for listener with port 1"),
         (
             service("udp", json!({"Name": "web"})),
             "protocol must be 'tcp', 'http', 'http2', or 'grpc'. 'udp' is an unsupported protocol",
@@ -204,28 +208,30 @@ fn ingress_gateway_errors_match_consul() {
             "request headers only valid for http, http2 and grpc protocols (service \"web\" on listener on port 80)",
         ),
         (
-            refused(json!({"SDS": {"ClusterName": "sds"}}), json!([{"Port": 80, "Services": web}])),
+            error(json!({"SDS": {"ClusterName": "sds"}}), json!([{"Port": 80, "Services": web}])),
             "TLS.SDS.CertResource is required if ClusterName is set for gateway (listener on port 80)",
         ),
     ] {
-        assert_eq!(refused, text);
+        assert_eq!(error, text);
     }
 }
 
 #[test]
 fn other_gateway_and_route_errors_match_consul() {
     let listener = |listener: Value| {
-        refusal(json!({"Kind": "api-gateway", "Name": "x", "Listeners": [listener]}))
+        validation_error(json!({"Kind": "api-gateway", "Name": "x", "Listeners": [listener]}))
     };
     let terminating = |services: Value| {
-        refusal(json!({"Kind": "terminating-gateway", "Name": "x", "Services": services}))
+        validation_error(json!({"Kind": "terminating-gateway", "Name": "x", "Services": services}))
     };
-    let http = |rule: Value| refusal(json!({"Kind": "http-route", "Name": "x", "Rules": [rule]}));
-    let tcp =
-        |key: &str, value: Value| refusal(json!({"Kind": "tcp-route", "Name": "x", key: value}));
-    for (refused, text) in [
+    let http =
+        |rule: Value| validation_error(json!({"Kind": "http-route", "Name": "x", "Rules": [rule]}));
+    let tcp = |key: &str, value: Value| {
+        validation_error(json!({"Kind": "tcp-route", "Name": "x", key: value}))
+    };
+    for (error, text) in [
         (
-            refusal(json!({"Kind": "api-gateway", "Name": "x"})),
+            validation_error(json!({"Kind": "api-gateway", "Name": "x"})),
             "api gateway must have at least one listener",
         ),
         (
@@ -256,6 +262,6 @@ fn other_gateway_and_route_errors_match_consul() {
         (tcp("Services", json!([{}, {}])), "tcp-route currently only supports one service"),
         (tcp("Parents", json!([{"Name": "a"}, {"Name": "a"}])), "route parents must be unique"),
     ] {
-        assert_eq!(refused, text);
+        assert_eq!(error, text);
     }
 }

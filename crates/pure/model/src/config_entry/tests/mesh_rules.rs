@@ -10,25 +10,28 @@ fn name_is_implicit() {
     let error = ConfigEntry::decode(&json!({"Kind": "mesh", "Name": "mesh"})).unwrap_err();
     assert_eq!(error.to_string(), "1 error occurred:\n\t* invalid config key \"Name\"\n\n");
     let bytes = rmp_serde::to_vec_named(&entry(json!({"Kind": "mesh"}))).unwrap();
-    let back: ConfigEntry = rmp_serde::from_slice(&bytes).unwrap();
-    assert_eq!(&**back.name(), "mesh");
+    let decoded: ConfigEntry = rmp_serde::from_slice(&bytes).unwrap();
+    assert_eq!(&**decoded.name(), "mesh");
 }
 
 #[test]
 fn peering_through_gateways_is_opt_in() {
-    let through = |json: Value| match entry(json) {
+    let uses_gateways = |json: Value| match entry(json) {
         ConfigEntry::Mesh(mesh) => mesh.peer_through_mesh_gateways(),
         other => panic!("{other:?}"),
     };
-    assert!(!through(json!({"Kind": "mesh"})));
-    assert!(!through(json!({"Kind": "mesh", "Peering": {}})));
-    assert!(through(json!({"Kind": "mesh", "peering": [{"peer_through_mesh_gateways": "true"}]})));
+    assert!(!uses_gateways(json!({"Kind": "mesh"})));
+    assert!(!uses_gateways(json!({"Kind": "mesh", "Peering": {}})));
+    assert!(uses_gateways(
+        json!({"Kind": "mesh", "peering": [{"peer_through_mesh_gateways": "true"}]})
+    ));
 }
 
 #[test]
 fn rejects_invalid_tls_versions_and_cipher_suites() {
-    let tls =
-        |direction: &str, tls: Value| refusal(json!({"Kind": "mesh", "TLS": {direction: tls}}));
+    let tls = |direction: &str, tls: Value| {
+        validation_error(json!({"Kind": "mesh", "TLS": {direction: tls}}))
+    };
     assert_eq!(
         tls("Incoming", json!({"TLSMinVersion": "tls1"})),
         "error in incoming TLS configuration: no matching TLS version found for tls1, please specify one of \
@@ -55,20 +58,22 @@ fn rejects_invalid_tls_versions_and_cipher_suites() {
 
 #[test]
 fn rejects_unknown_normalization_actions() {
-    let normalised = |key: &str| {
+    let error_for = |key: &str| {
         let rules = json!({key: "NOPE"});
-        refusal(json!({"Kind": "mesh", "HTTP": {"Incoming": {"RequestNormalization": rules}}}))
+        validation_error(
+            json!({"Kind": "mesh", "HTTP": {"Incoming": {"RequestNormalization": rules}}}),
+        )
     };
     let prefix = "error in HTTP incoming request normalization configuration: no matching ";
     assert_eq!(
-        normalised("path_with_escaped_slashes_action"),
+        error_for("path_with_escaped_slashes_action"),
         format!(
             "{prefix}PathWithEscapedSlashesAction value found for NOPE, please specify one of \
              [IMPLEMENTATION_SPECIFIC_DEFAULT, KEEP_UNCHANGED, REJECT_REQUEST, UNESCAPE_AND_REDIRECT, UNESCAPE_AND_FORWARD]"
         )
     );
     assert_eq!(
-        normalised("HeadersWithUnderscoresAction"),
+        error_for("HeadersWithUnderscoresAction"),
         format!(
             "{prefix}HeadersWithUnderscoresAction value found for NOPE, please specify one of \
              [ALLOW, REJECT_REQUEST, DROP_HEADER]"

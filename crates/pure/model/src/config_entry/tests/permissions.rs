@@ -5,7 +5,7 @@ use serde_json::json;
 use super::*;
 
 fn source(source: Value) -> String {
-    refusal(json!({"Kind": "service-intentions", "Name": "api", "Sources": [source]}))
+    validation_error(json!({"Kind": "service-intentions", "Name": "api", "Sources": [source]}))
 }
 
 fn http(http: Value) -> String {
@@ -38,36 +38,39 @@ fn rejects_invalid_sources() {
     assert_eq!(web("Type", json!("vm")), "Sources[0].Type must be set to 'consul'");
     assert_eq!(web("Action", json!("log")), "Sources[0].Action must be set to 'allow' or 'deny'");
     let permissions = json!([{"Action": "allow", "HTTP": {"PathExact": "/"}}]);
-    let beside = "Sources[0].Action must be omitted if Permissions are specified";
-    assert_eq!(web("Permissions", permissions.clone()), beside);
-    let nonsense = json!({"Name": "web", "Action": "log", "Permissions": permissions});
-    assert_eq!(source(nonsense), beside);
+    let conflict = "Sources[0].Action must be omitted if Permissions are specified";
+    assert_eq!(web("Permissions", permissions.clone()), conflict);
+    let unknown_action = json!({"Name": "web", "Action": "log", "Permissions": permissions});
+    assert_eq!(source(unknown_action), conflict);
 }
 
 #[test]
 fn rejects_invalid_destinations() {
-    let top = |name: &str, more: Value| {
+    let entry_error = |name: &str, overrides: Value| {
         let mut json = json!({"Kind": "service-intentions", "Name": name});
-        json.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
-        refusal(json)
+        json.as_object_mut().unwrap().extend(overrides.as_object().unwrap().clone());
+        validation_error(json)
     };
     let allow = json!({"Sources": [{"Name": "web", "Action": "allow"}]});
-    assert_eq!(top("", allow.clone()), "Name is required");
-    assert_eq!(top("a*", allow), "Name: wildcard character '*' cannot be used with partial values");
-    assert_eq!(top("api", json!({})), "At least one source is required");
+    assert_eq!(entry_error("", allow.clone()), "Name is required");
     assert_eq!(
-        top(
+        entry_error("a*", allow),
+        "Name: wildcard character '*' cannot be used with partial values"
+    );
+    assert_eq!(entry_error("api", json!({})), "At least one source is required");
+    assert_eq!(
+        entry_error(
             "*",
             json!({"Sources": [{"Name": "a", "Permissions": [{"Action": "deny", "HTTP": {"PathExact": "/"}}]}]})
         ),
         "Sources[0].Permissions cannot be specified on intentions with wildcarded destinations"
     );
     assert_eq!(
-        top("api", json!({"JWT": {"Providers": [{"Name": ""}, {"Name": "a"}, {}]}})),
-        list(&["JWT provider name is required", "JWT provider name is required"])
+        entry_error("api", json!({"JWT": {"Providers": [{"Name": ""}, {"Name": "a"}, {}]}})),
+        error_list(&["JWT provider name is required", "JWT provider name is required"])
     );
     assert_eq!(
-        top(
+        entry_error(
             "api",
             json!({"Sources": [
                 {"Name": "web", "Peer": "east", "Action": "deny"},
@@ -83,7 +86,7 @@ fn rejects_invalid_destinations() {
 fn error_indexes_refer_to_sorted_sources() {
     let sources = json!([{"Name": "*", "Action": "deny"}, {"Name": "web"}]);
     assert_eq!(
-        refusal(json!({"Kind": "service-intentions", "Name": "api", "Sources": sources})),
+        validation_error(json!({"Kind": "service-intentions", "Name": "api", "Sources": sources})),
         "Sources[0].Action must be set to 'allow' or 'deny'"
     );
 }
@@ -107,7 +110,7 @@ fn rejects_invalid_http_permissions() {
         permission(
             json!({"Action": "allow", "HTTP": {"PathExact": "/"}, "JWT": {"Providers": [{}]}})
         ),
-        list(&["JWT provider name is required"])
+        error_list(&["JWT provider name is required"])
     );
     assert_eq!(http(json!({})), " should not be empty");
     assert_eq!(http(json!({"PathExact": "x"})), r#".PathExact doesn't start with '/': "x""#);
@@ -130,10 +133,10 @@ fn rejects_invalid_http_permissions() {
 fn header_requires_exactly_one_matcher() {
     let header = |header: Value| http(json!({"Header": [{"Name": "x", "Exact": "y"}, header]}));
     assert_eq!(header(json!({"Exact": "y"})), ".Header[1] missing required Name field");
-    let one =
+    let exactly_one =
         ".Header[1] should only contain one of Present, Exact, Prefix, Suffix, Contains, or Regex";
-    assert_eq!(header(json!({"Name": "x"})), one);
-    assert_eq!(header(json!({"Name": "x", "Present": true, "Suffix": "y"})), one);
+    assert_eq!(header(json!({"Name": "x"})), exactly_one);
+    assert_eq!(header(json!({"Name": "x", "Present": true, "Suffix": "y"})), exactly_one);
     assert_eq!(
         header(json!({"Name": "x", "Regex": "y", "ignore_case": true})),
         ".Header[1] should set one of Exact, Prefix, Suffix, or Contains when using IgnoreCase"
@@ -153,7 +156,7 @@ fn clears_legacy_fields_and_validates_their_timestamps() {
     assert_eq!(intentions.sources[0].legacy_update_time, None);
     assert_eq!(
         ConfigEntry::decode(&source("yesterday")).unwrap_err().to_string(),
-        list(&["\"Sources[0].LegacyUpdateTime\" expected a time in RFC 3339, got a string"])
+        error_list(&["\"Sources[0].LegacyUpdateTime\" expected a time in RFC 3339, got a string"])
     );
 }
 

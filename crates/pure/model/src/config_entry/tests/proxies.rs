@@ -7,13 +7,13 @@ use super::*;
 fn proxy(key: &str, value: Value) -> String {
     let mut json = json!({"Kind": "proxy-defaults"});
     json[key] = value;
-    refusal(json)
+    validation_error(json)
 }
 
 fn service(key: &str, value: Value) -> String {
     let mut json = json!({"Kind": "service-defaults", "Name": "web"});
     json[key] = value;
-    refusal(json)
+    validation_error(json)
 }
 
 #[test]
@@ -68,7 +68,7 @@ fn opaque_config_unwraps_single_element_lists() {
     let text = r#"{"Kind": "proxy-defaults", "Config": {"big": 18446744073709551615, "n": null, "x": -1.5}}"#;
     assert_eq!(config(text), json!({"big": u64::MAX, "n": null, "x": -1.5}));
     let error = hcl(r#"Kind = "proxy-defaults" Config = "http""#).unwrap_err().to_string();
-    assert_eq!(error, list(&["\"Config\" expected an object, got a string"]));
+    assert_eq!(error, error_list(&["\"Config\" expected an object, got a string"]));
 }
 
 #[test]
@@ -88,7 +88,7 @@ fn rejects_invalid_envoy_extensions() {
         {}, {"Name": "x"}, {"Name": "builtin/lua", "EnvoyVersion": "a"},
         {"Name": "builtin/lua", "ConsulVersion": ">> 1"}, {"Name": "builtin/lua"},
     ]);
-    let text = list(&[
+    let text = error_list(&[
         "invalid EnvoyExtensions[0]: Name is required",
         "invalid EnvoyExtensions[1][x]: name \"x\" is not a built-in extension",
         "invalid EnvoyExtensions[2].EnvoyVersion: Malformed constraint: a",
@@ -100,7 +100,7 @@ fn rejects_invalid_envoy_extensions() {
         json!({"Kind": "proxy-defaults", "EnvoyExtensions": [{"Name": "x"}, {"Arguments": 5}]});
     assert_eq!(
         ConfigEntry::decode(&bad).unwrap_err().to_string(),
-        list(&["\"EnvoyExtensions[1].Arguments\" expected an object, got a number"])
+        error_list(&["\"EnvoyExtensions[1].Arguments\" expected an object, got a number"])
     );
 }
 
@@ -112,27 +112,27 @@ fn rejects_invalid_service_defaults() {
         "service-defaults name must be the name of a service, and not a wildcard"
     );
     assert_eq!(
-        refusal(
+        validation_error(
             json!({"Kind": "service-defaults", "Name": "web", "Protocol": "FTP", "RateLimits": {},
             "BalanceInboundConnections": "x"})
         ),
-        list(&[
+        error_list(&[
             "invalid value for balance_inbound_connections: x",
             "invalid value for protocol: ftp",
             "invalid rate_limits config. Rate limiting is a consul enterprise feature",
         ])
     );
     assert_eq!(
-        refusal(
+        validation_error(
             json!({"Kind": "service-defaults", "Name": "web", "UpstreamConfig": {}, "Destination": {}})
         ),
-        list(&["UpstreamConfig and Destination are mutually exclusive for service defaults"])
+        error_list(&["UpstreamConfig and Destination are mutually exclusive for service defaults"])
     );
     let limits = json!({"instance_level": {"requests_per_second": 5, "nope": 1, "routes": [{"path_exact": "/"}]}});
     let json = json!({"Kind": "service-defaults", "Name": "web", "rate_limits": limits});
     assert_eq!(
         ConfigEntry::decode(&json).unwrap_err().to_string(),
-        list(&["invalid config key \"rate_limits.instance_level.nope\""])
+        error_list(&["invalid config key \"rate_limits.instance_level.nope\""])
     );
 }
 
@@ -141,7 +141,10 @@ fn destination_requires_valid_addresses_and_port() {
     let destination = |destination: Value| service("Destination", destination);
     assert_eq!(
         destination(json!({})),
-        list(&["Destination must contain at least one valid address", "Invalid Port number 0"])
+        error_list(&[
+            "Destination must contain at least one valid address",
+            "Invalid Port number 0"
+        ])
     );
     let invalid = |address: &str| {
         format!(
@@ -150,7 +153,7 @@ fn destination_requires_valid_addresses_and_port() {
     };
     assert_eq!(
         destination(json!({"Addresses": ["*.x.com", "a.com", "..a.", "a.com", ""], "Port": 70000})),
-        list(&[
+        error_list(&[
             &invalid("*.x.com"),
             &invalid("..a."),
             "Duplicate address 'a.com' is not allowed",
@@ -165,8 +168,8 @@ fn rejects_invalid_upstream_config() {
     let upstreams = |overrides: Value, defaults: Value| {
         service("UpstreamConfig", json!({"Overrides": overrides, "Defaults": defaults}))
     };
-    let negative = list(&["max pending requests cannot be negative"]);
-    let several = list(&[
+    let negative = error_list(&["max pending requests cannot be negative"]);
+    let several = error_list(&[
         "passive health check interval cannot be negative",
         "max connections cannot be negative",
         "invalid value for balance_outbound_connections: x",
@@ -177,7 +180,7 @@ fn rejects_invalid_upstream_config() {
             json!({"PassiveHealthCheck": {"Interval": -1}, "Limits": {"MaxConnections": "-1"},
                 "BalanceOutboundConnections": "x"}),
         ),
-        list(&[
+        error_list(&[
             "error in upstream override for :: Name is required",
             "error in upstream override for *:: Wildcard name is not supported",
             &format!("error in upstream override for db:east: {negative}"),
@@ -203,6 +206,6 @@ fn rejects_invalid_upstream_config() {
     );
     assert_eq!(
         upstreams(json!([]), json!({"Name": "db"})),
-        list(&["error in upstream defaults: Name must be empty"])
+        error_list(&["error in upstream defaults: Name must be empty"])
     );
 }

@@ -4,10 +4,10 @@ use serde_json::json;
 
 use super::*;
 
-fn resolver(more: Value) -> String {
+fn resolver(overrides: Value) -> String {
     let mut json = json!({"Kind": "service-resolver", "Name": "web", "Subsets": {"v1": {}}});
-    json.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
-    refusal(json)
+    json.as_object_mut().unwrap().extend(overrides.as_object().unwrap().clone());
+    validation_error(json)
 }
 
 #[test]
@@ -85,9 +85,9 @@ fn rejects_invalid_failover() {
         resolver(json!({"Failover": {"v2": {"Service": "x"}}})),
         "Bad Failover[\"v2\"]: not a valid subset subset"
     );
-    let nothing = ": one of Service, ServiceSubset, Namespace, Targets, SamenessGroup, or Datacenters is required";
-    assert_eq!(failover(json!({})), nothing);
-    assert_eq!(failover(json!({"Policy": {"Mode": "sequential"}})), nothing);
+    let empty_error = ": one of Service, ServiceSubset, Namespace, Targets, SamenessGroup, or Datacenters is required";
+    assert_eq!(failover(json!({})), empty_error);
+    assert_eq!(failover(json!({"Policy": {"Mode": "sequential"}})), empty_error);
     assert_eq!(
         failover(json!({"Service": "x", "Policy": {"Mode": "sequential"}})),
         ": Setting failover policies requires Consul Enterprise"
@@ -208,7 +208,7 @@ fn unknown_keys_in_maps_are_reported_with_path() {
         "Failover": {"*": {"Targets": [{"Sameness": "x"}]}}, "Redirect": {"Peers": 1}});
     assert_eq!(
         ConfigEntry::decode(&json).unwrap_err().to_string(),
-        list(&[
+        error_list(&[
             "invalid config key \"Redirect.Peers\"; did you mean Peer?",
             "invalid config key \"subsets.v1.nope\"",
             "invalid config key \"subsets.v2.Bad\"",

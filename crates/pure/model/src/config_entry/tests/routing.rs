@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{entry, hcl, refusal};
+use super::{entry, hcl, validation_error};
 
 const ROUTER: &str = r#"
 Kind = "service-router"
@@ -78,7 +78,7 @@ clock_skew_seconds = 15
 pub(super) const ALL: [&str; 4] = [ROUTER, SPLITTER, ISSUER, LOCAL_ISSUER];
 
 /// Returns an entry's JSON without the hash and indexes.
-pub(super) fn printed(text: &str) -> Value {
+pub(super) fn to_json(text: &str) -> Value {
     let mut entry = hcl(text).unwrap();
     entry.normalise().unwrap();
     let mut json = serde_json::to_value(entry).unwrap();
@@ -92,7 +92,7 @@ pub(super) fn printed(text: &str) -> Value {
 #[test]
 fn router_serializes_with_consul_keys() {
     assert_eq!(
-        printed(ROUTER),
+        to_json(ROUTER),
         json!({"Kind": "service-router", "Name": "web", "Routes": [
             {
                 "Match": {"HTTP": {"PathPrefix": "/admin", "Header": [{"Name": "x-debug", "Exact": "1"}],
@@ -112,11 +112,11 @@ fn router_serializes_with_consul_keys() {
 
 #[test]
 fn route_errors_match_consul() {
-    let route = |http: Value, to: Value| {
-        refusal(json!({"Kind": "service-router", "Name": "web",
-            "Routes": [{"Match": {"HTTP": http}, "Destination": to}]}))
+    let route = |http: Value, destination: Value| {
+        validation_error(json!({"Kind": "service-router", "Name": "web",
+            "Routes": [{"Match": {"HTTP": http}, "Destination": destination}]}))
     };
-    for (http, to, text) in [
+    for (http, destination, text) in [
         (json!({"PathPrefix": "x"}), json!({}), "PathPrefix doesn't start with '/': \"x\""),
         (
             json!({"PathPrefix": "/", "PathRegex": "x"}),
@@ -143,15 +143,15 @@ fn route_errors_match_consul() {
         ),
         (json!({}), json!({"RetryOn": ["x"]}), "contains an invalid retry condition: \"x\""),
     ] {
-        assert_eq!(route(http, to), format!("Route[0] {text}"));
+        assert_eq!(route(http, destination), format!("Route[0] {text}"));
     }
-    assert_eq!(refusal(json!({"Kind": "service-router"})), "Name is required");
+    assert_eq!(validation_error(json!({"Kind": "service-router"})), "Name is required");
 }
 
 #[test]
 fn splitter_weights_are_percentages() {
     assert_eq!(
-        printed(SPLITTER),
+        to_json(SPLITTER),
         json!({"Kind": "service-splitter", "Name": "web", "Splits": [
             {"Weight": 90, "ServiceSubset": "v1", "ResponseHeaders": {"Set": {"x-version": "1"}}},
             {"Weight": 6.67, "ServiceSubset": "v2"},
@@ -159,7 +159,7 @@ fn splitter_weights_are_percentages() {
         ]})
     );
     let split = |splits: Value| {
-        refusal(json!({"Kind": "service-splitter", "Name": "web", "Splits": splits}))
+        validation_error(json!({"Kind": "service-splitter", "Name": "web", "Splits": splits}))
     };
     assert_eq!(
         split(json!([{"Weight": 99.5}])),
@@ -177,7 +177,7 @@ fn splitter_weights_are_percentages() {
 
 #[test]
 fn jwt_provider_serializes_with_consul_keys_and_defaults() {
-    let json = printed(ISSUER);
+    let json = to_json(ISSUER);
     assert_eq!(json["ClockSkewSeconds"], 30);
     assert_eq!(json["JSONWebKeySet"]["Remote"]["CacheDuration"], 1_800_000_000_000_i64);
     assert_eq!(json["JSONWebKeySet"]["Remote"]["JWKSCluster"]["DiscoveryType"], "STATIC");
@@ -186,7 +186,7 @@ fn jwt_provider_serializes_with_consul_keys_and_defaults() {
         json!({"HeaderName": "x-token", "PadForwardPayloadHeader": false})
     );
     assert_eq!(
-        printed(LOCAL_ISSUER),
+        to_json(LOCAL_ISSUER),
         json!({"Kind": "jwt-provider", "Name": "local", "ClockSkewSeconds": 15,
             "JSONWebKeySet": {"Local": {"JWKS": "eyJrZXlzIjogW119"}}})
     );
@@ -195,7 +195,7 @@ fn jwt_provider_serializes_with_consul_keys_and_defaults() {
 #[test]
 fn jwt_provider_errors_match_consul() {
     let issuer = |keys: Value, locations: Value| {
-        refusal(json!({"Kind": "jwt-provider", "Name": "x", "JSONWebKeySet": keys,
+        validation_error(json!({"Kind": "jwt-provider", "Name": "x", "JSONWebKeySet": keys,
             "Locations": locations}))
     };
     let none = json!([]);
@@ -214,7 +214,7 @@ fn jwt_provider_errors_match_consul() {
     }
     assert_eq!(
         issuer(json!({"Local": {"Filename": "/x"}}), json!([{"Header": {"Forward": true}}, {}])),
-        super::list(&[
+        super::error_list(&[
             "JWT location header name must be specified",
             "must set exactly one of: JWT location header, query param or cookie",
         ])
@@ -223,12 +223,12 @@ fn jwt_provider_errors_match_consul() {
 
 #[test]
 fn warns_about_entries_without_effect() {
-    let told = |text: &str| hcl(text).unwrap().without_effect();
+    let warning = |text: &str| hcl(text).unwrap().no_effect_warning();
     assert_eq!(
-        told(SPLITTER).unwrap(),
+        warning(SPLITTER).unwrap(),
         "service-splitter \"web\" is stored and has no effect: traffic is not split by weight"
     );
-    assert!(ALL.into_iter().chain(super::gateways::ALL).all(|text| told(text).is_some()));
+    assert!(ALL.into_iter().chain(super::gateways::ALL).all(|text| warning(text).is_some()));
     let others = ["mesh", "proxy-defaults", "exported-services"];
-    assert!(others.iter().all(|kind| entry(json!({"Kind": kind})).without_effect().is_none()));
+    assert!(others.iter().all(|kind| entry(json!({"Kind": kind})).no_effect_warning().is_none()));
 }

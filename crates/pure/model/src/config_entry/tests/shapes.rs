@@ -132,27 +132,27 @@ fn mesh_json() {
 
 #[test]
 fn empty_entries_serialize_mandatory_keys() {
-    let printed = |kind: &str, name: Option<&str>| {
+    let serialized = |kind: &str, name: Option<&str>| {
         let mut json = serde_json::Map::from_iter([("Kind".to_owned(), Value::from(kind))]);
         json.extend(name.map(|name| ("Name".to_owned(), name.into())));
-        let mut printed = serde_json::to_value(entry(json.into())).unwrap();
-        printed.as_object_mut().unwrap().shift_remove("Hash");
-        printed.to_string()
+        let mut serialized = serde_json::to_value(entry(json.into())).unwrap();
+        serialized.as_object_mut().unwrap().shift_remove("Hash");
+        serialized.to_string()
     };
     assert_eq!(
-        printed("proxy-defaults", None),
+        serialized("proxy-defaults", None),
         r#"{"Kind":"proxy-defaults","Name":"global","Config":null,"TransparentProxy":{},"MeshGateway":{},"Expose":{},"AccessLogs":{},"CreateIndex":0,"ModifyIndex":0}"#
     );
     assert_eq!(
-        printed("mesh", None),
+        serialized("mesh", None),
         r#"{"Kind":"mesh","TransparentProxy":{"MeshDestinationsOnly":false},"CreateIndex":0,"ModifyIndex":0}"#
     );
     assert_eq!(
-        printed("service-resolver", Some("web")),
+        serialized("service-resolver", Some("web")),
         r#"{"Kind":"service-resolver","Name":"web","CreateIndex":0,"ModifyIndex":0}"#
     );
     assert_eq!(
-        printed("exported-services", None),
+        serialized("exported-services", None),
         r#"{"Kind":"exported-services","Name":"default","CreateIndex":0,"ModifyIndex":0}"#
     );
 }

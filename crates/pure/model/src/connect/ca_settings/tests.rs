@@ -38,33 +38,33 @@ fn accepts_snake_case_keys_and_go_client_numbers() {
 #[test]
 fn effective_config_includes_defaults_and_round_trips() {
     let settings = read(json!({ "LeafCertTTL": "5h" })).unwrap();
-    let shown = settings.in_force(("ec", 384));
+    let returned = settings.effective_config(("ec", 384));
     let expected = json!({
         "IntermediateCertTTL": "8760h0m0s", "LeafCertTTL": "5h", "PrivateKeyBits": 384,
         "PrivateKeyType": "ec", "RootCertTTL": "87600h0m0s",
     });
-    assert_eq!(json!(shown), expected);
-    assert_eq!(read(json!(shown)).unwrap().in_force(("rsa", 2048)), shown);
+    assert_eq!(json!(returned), expected);
+    assert_eq!(read(json!(returned)).unwrap().effective_config(("rsa", 2048)), returned);
     assert_eq!(settings.overlap().to_string(), "10h0m0s");
-    let own = read(json!({ "PrivateKey": "x" })).unwrap().in_force(("ec", 256));
-    assert!(!own.contains_key("PrivateKeyType"));
+    let with_key = read(json!({ "PrivateKey": "x" })).unwrap().effective_config(("ec", 256));
+    assert!(!with_key.contains_key("PrivateKeyType"));
 }
 
 #[test]
 fn returns_ignored_settings_unchanged() {
-    let given = json!({ "RotationPeriod": "2160h", "CSRMaxPerSecond": 50 });
-    assert_eq!(json!(read(given.clone()).unwrap().config), given);
+    let input = json!({ "RotationPeriod": "2160h", "CSRMaxPerSecond": 50 });
+    assert_eq!(json!(read(input.clone()).unwrap().config), input);
 }
 
 #[test]
 fn rate_limit_takes_precedence_over_concurrency() {
-    for (given, limit) in [
+    for (input, limit) in [
         (json!({}), SigningLimit::PerSecond(50.0)),
         (json!({ "CSRMaxPerSecond": "0.5", "CSRMaxConcurrent": 3 }), SigningLimit::PerSecond(0.5)),
-        (json!({ "csr_max_per_second": 0, "CSRMaxConcurrent": 3 }), SigningLimit::AtATime(3)),
+        (json!({ "csr_max_per_second": 0, "CSRMaxConcurrent": 3 }), SigningLimit::Concurrent(3)),
         (json!({ "CSRMaxPerSecond": 0 }), SigningLimit::None),
     ] {
-        assert_eq!(read(given).unwrap().signing_limit(), limit);
+        assert_eq!(read(input).unwrap().signing_limit(), limit);
     }
     assert!(read(json!({ "CSRMaxPerSecond": "many" })).is_err());
 }
@@ -109,19 +109,22 @@ fn private_key_is_never_exposed() {
     const KEY: &str = "-----BEGIN PRIVATE KEY-----\nhunter2\n-----END PRIVATE KEY-----";
     // Either file may contain both the key and the certificate.
     let both = format!("{KEY}\n{ROOT}\n{KEY}\n");
-    let given = json!({"private_key": both, "root_cert": both, "LeafCertTTL": "2h"});
-    let settings = read(given).unwrap();
+    let input = json!({"private_key": both, "root_cert": both, "LeafCertTTL": "2h"});
+    let settings = read(input).unwrap();
     assert_eq!(settings.root_cert.as_deref(), Some(ROOT));
-    let shown = json!(settings.config);
-    assert_eq!(shown, json!({"PrivateKey": KEPT_KEY, "RootCert": ROOT, "LeafCertTTL": "2h"}));
+    let returned = json!(settings.config);
     assert_eq!(
-        json!(read(shown.clone()).unwrap().config),
-        shown,
+        returned,
+        json!({"PrivateKey": KEY_PLACEHOLDER, "RootCert": ROOT, "LeafCertTTL": "2h"})
+    );
+    assert_eq!(
+        json!(read(returned.clone()).unwrap().config),
+        returned,
         "the returned config can be written back"
     );
     assert!(!format!("{settings:?}").contains("hunter2"));
-    for no_text in [json!(1), json!([both]), json!({"a": both})] {
-        let shown = read(json!({"PrivateKey": no_text, "RootCert": no_text}));
-        assert!(!format!("{shown:?}").contains("hunter2"), "{shown:?}");
+    for non_string in [json!(1), json!([both]), json!({"a": both})] {
+        let returned = read(json!({"PrivateKey": non_string, "RootCert": non_string}));
+        assert!(!format!("{returned:?}").contains("hunter2"), "{returned:?}");
     }
 }

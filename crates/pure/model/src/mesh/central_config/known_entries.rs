@@ -6,21 +6,21 @@ use crate::{ConfigEntry, Str, Tenancy, config_entry::Entries};
 
 /// A snapshot of the `proxy-defaults` and `service-defaults` entries.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct KnownEntries(BTreeMap<Id, Arc<ConfigEntry>>);
+pub struct CachedEntries(BTreeMap<Id, Arc<ConfigEntry>>);
 
 /// Kind, partition, namespace and lowercased name.
 type Id = (String, Str, Str, String);
 
-impl KnownEntries {
+impl CachedEntries {
     /// The entry kinds that affect proxy configuration.
     pub const KINDS: [&str; 2] = ["proxy-defaults", "service-defaults"];
 }
 
-impl FromIterator<Arc<ConfigEntry>> for KnownEntries {
+impl FromIterator<Arc<ConfigEntry>> for CachedEntries {
     fn from_iter<I: IntoIterator<Item = Arc<ConfigEntry>>>(entries: I) -> Self {
         let with_id = |entry: Arc<ConfigEntry>| {
-            let place = entry.tenancy();
-            let (partition, namespace) = (place.partition().clone(), place.namespace().clone());
+            let tenancy = entry.tenancy();
+            let (partition, namespace) = (tenancy.partition().clone(), tenancy.namespace().clone());
             let id = (entry.kind().to_owned(), partition, namespace, entry.name().to_lowercase());
             (id, entry)
         };
@@ -28,7 +28,7 @@ impl FromIterator<Arc<ConfigEntry>> for KnownEntries {
     }
 }
 
-impl Entries for KnownEntries {
+impl Entries for CachedEntries {
     fn entry(&self, tenancy: &Tenancy, kind: &str, name: &str) -> Option<&ConfigEntry> {
         let Tenancy { partition, namespace } = tenancy.clone();
         self.0

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 
-use super::{KnownEntries, merged};
+use super::{CachedEntries, merged};
 use crate::{ConfigEntry, NodeService};
 
 /// Returns the merged `Proxy` of a sidecar for `web` registered with `settings`.
@@ -18,16 +18,16 @@ fn proxy(settings: Value, entries: &[Value]) -> Value {
         entry.normalise().unwrap();
         Arc::new(entry)
     };
-    let entries: KnownEntries = entries.iter().map(read).collect();
+    let entries: CachedEntries = entries.iter().map(read).collect();
     serde_json::to_value(merged(&entries, &service).unwrap().proxy).unwrap()
 }
 
 #[test]
 fn merges_only_proxies_and_gateways() {
     let typical = NodeService::new("web".into(), "web".into());
-    assert_eq!(merged(&KnownEntries::default(), &typical), None);
+    assert_eq!(merged(&CachedEntries::default(), &typical), None);
     let gateway = NodeService { kind: "mesh-gateway".into(), ..typical };
-    assert_eq!(merged(&KnownEntries::default(), &gateway), Some(gateway));
+    assert_eq!(merged(&CachedEntries::default(), &gateway), Some(gateway));
 }
 
 #[test]
@@ -54,9 +54,10 @@ fn registration_overrides_service_and_proxy_defaults() {
     assert_eq!(merged["Expose"], json!({"Checks": true}));
     assert_eq!(merged["AccessLogs"], json!({"Enabled": true}));
     assert_eq!(merged["EnvoyExtensions"][0]["Name"], "builtin/lua");
-    let own = proxy(json!({"Mode": "transparent", "MeshGateway": {"Mode": "local"}}), &entries);
+    let overridden =
+        proxy(json!({"Mode": "transparent", "MeshGateway": {"Mode": "local"}}), &entries);
     assert_eq!(
-        (&own["Mode"], &own["MeshGateway"]["Mode"]),
+        (&overridden["Mode"], &overridden["MeshGateway"]["Mode"]),
         (&json!("transparent"), &json!("local"))
     );
 }
@@ -94,9 +95,9 @@ fn merges_upstream_defaults_and_overrides() {
 
     // A transparent proxy also gets the upstreams that only the entries name.
     let merged = proxy(json!({"Mode": "transparent", "Upstreams": upstreams}), &entries);
-    let more = &merged["Upstreams"].as_array().unwrap()[4..];
-    let names: Vec<&Value> = more.iter().map(|upstream| &upstream["DestinationName"]).collect();
+    let central = &merged["Upstreams"].as_array().unwrap()[4..];
+    let names: Vec<&Value> = central.iter().map(|upstream| &upstream["DestinationName"]).collect();
     assert_eq!(names, ["*", "far"]);
-    assert!(more.iter().all(|upstream| upstream["CentrallyConfigured"] == true));
-    assert_eq!(more[1]["Config"]["protocol"], "grpc");
+    assert!(central.iter().all(|upstream| upstream["CentrallyConfigured"] == true));
+    assert_eq!(central[1]["Config"]["protocol"], "grpc");
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value, json};
 
-use super::{Defaults, fill, is_nothing};
+use super::{Defaults, is_zero_json, merge_defaults};
 use crate::{
     Str, Tenancy,
     catalog::{ConnectProxy, MeshGatewayMode, Upstream},
@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// Name of the wildcard upstream, which applies to all upstreams without their own settings.
-const ANY: &str = "*";
+const WILDCARD: &str = "*";
 
 /// Opaque config key that carries the mesh gateway mode during merging, although upstreams have a
 /// typed field for it.
@@ -21,10 +21,10 @@ const MESH_GATEWAY: &str = "mesh_gateway";
 const PROTOCOL: &str = "protocol";
 
 /// Keys whose value comes entirely from the registration or entirely from the entries.
-const WHOLE: [&str; 2] = ["limits", "passive_health_check"];
+const ATOMIC_KEYS: [&str; 2] = ["limits", "passive_health_check"];
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-struct Called {
+struct UpstreamId {
     peer: Str,
     tenancy: Tenancy,
     name: Str,
@@ -39,25 +39,25 @@ pub(super) fn fill_upstreams(
     proxy: &mut ConnectProxy,
     is_transparent: bool,
 ) {
-    let called: BTreeSet<Called> =
-        proxy.upstreams.iter().filter_map(|upstream| named(upstream, tenancy)).collect();
-    if called.is_empty() && !is_transparent {
+    let upstream_id: BTreeSet<UpstreamId> =
+        proxy.upstreams.iter().filter_map(|upstream| target_id(upstream, tenancy)).collect();
+    if upstream_id.is_empty() && !is_transparent {
         return;
     }
-    let mut configs = configs(entries, defaults, tenancy, &proxy.mesh_gateway, called.clone());
+    let mut configs = configs(entries, defaults, tenancy, &proxy.mesh_gateway, upstream_id.clone());
     for upstream in &mut proxy.upstreams {
-        let config = named(upstream, tenancy).and_then(|called| configs.get(&called));
+        let config = target_id(upstream, tenancy).and_then(|upstream_id| configs.get(&upstream_id));
         if let Some(config) = config {
-            fill_one(upstream, config);
+            fill_upstream(upstream, config);
         }
     }
     if is_transparent {
-        configs.retain(|other, _| !called.contains(other));
-        proxy.upstreams.extend(configs.into_iter().map(|(called, config)| Upstream {
-            destination_namespace: called.tenancy.namespace,
-            destination_partition: called.tenancy.partition,
-            destination_peer: called.peer,
-            destination_name: called.name,
+        configs.retain(|other, _| !upstream_id.contains(other));
+        proxy.upstreams.extend(configs.into_iter().map(|(upstream_id, config)| Upstream {
+            destination_namespace: upstream_id.tenancy.namespace,
+            destination_partition: upstream_id.tenancy.partition,
+            destination_peer: upstream_id.peer,
+            destination_name: upstream_id.name,
             mesh_gateway: gateway_in(&config),
             config,
             centrally_configured: true,
@@ -67,31 +67,33 @@ pub(super) fn fill_upstreams(
 }
 
 /// Returns the service that `upstream` targets, or `None` for a prepared query.
-fn named(upstream: &Upstream, own: &Tenancy) -> Option<Called> {
-    let or = |given: &Str, own: &Str| if given.is_empty() { own } else { given }.clone();
+fn target_id(upstream: &Upstream, local: &Tenancy) -> Option<UpstreamId> {
+    let or =
+        |explicit: &Str, local: &Str| if explicit.is_empty() { local } else { explicit }.clone();
     let partition = match &*upstream.destination_peer {
-        "" => or(&upstream.destination_partition, &own.partition),
+        "" => or(&upstream.destination_partition, &local.partition),
         // Peerings belong to the local service's partition.
-        _ => own.partition.clone(),
+        _ => local.partition.clone(),
     };
-    let namespace = or(&upstream.destination_namespace, &own.namespace);
-    matches!(&*upstream.destination_type, "" | "service").then(|| Called {
+    let namespace = or(&upstream.destination_namespace, &local.namespace);
+    matches!(&*upstream.destination_type, "" | "service").then(|| UpstreamId {
         peer: upstream.destination_peer.clone(),
         tenancy: Tenancy { partition, namespace },
         name: upstream.destination_name.clone(),
     })
 }
 
-fn fill_one(upstream: &mut Upstream, config: &Map<String, Value>) {
+fn fill_upstream(upstream: &mut Upstream, config: &Map<String, Value>) {
     if upstream.mesh_gateway.mode.is_empty() {
         upstream.mesh_gateway = gateway_in(config);
     }
     let protocol = upstream.config.get(PROTOCOL).cloned();
-    let has = |name: &str| upstream.config.get(name).is_some_and(|own| !is_nothing(own));
-    let taken = config.iter().filter(|(name, _)| !(WHOLE.contains(&name.as_str()) && has(name)));
-    let taken: Map<String, Value> =
-        taken.map(|(name, value)| (name.clone(), value.clone())).collect();
-    fill(&mut upstream.config, &taken);
+    let has = |name: &str| upstream.config.get(name).is_some_and(|value| !is_zero_json(value));
+    let inherited =
+        config.iter().filter(|(name, _)| !(ATOMIC_KEYS.contains(&name.as_str()) && has(name)));
+    let inherited: Map<String, Value> =
+        inherited.map(|(name, value)| (name.clone(), value.clone())).collect();
+    merge_defaults(&mut upstream.config, &inherited);
     if !upstream.destination_peer.is_empty() {
         // The peer determines the protocol of an imported service.
         upstream.config.remove(PROTOCOL);
@@ -110,63 +112,63 @@ fn configs(
     defaults: &Defaults<'_>,
     tenancy: &Tenancy,
     registered: &MeshGatewayMode,
-    mut called: BTreeSet<Called>,
-) -> BTreeMap<Called, Map<String, Value>> {
-    let general = defaults.settings().mesh_gateway;
-    let for_upstreams = defaults.own.and_then(|own| own.upstream_config.as_ref());
-    let for_all = for_upstreams.and_then(|settings| settings.defaults.clone());
-    let for_all = for_all.map(|mut settings| {
+    mut upstream_ids: BTreeSet<UpstreamId>,
+) -> BTreeMap<UpstreamId, Map<String, Value>> {
+    let default_gateway = defaults.settings().mesh_gateway;
+    let upstream_config = defaults.service.and_then(|own| own.upstream_config.as_ref());
+    let upstream_defaults = upstream_config.and_then(|settings| settings.defaults.clone());
+    let upstream_defaults = upstream_defaults.map(|mut settings| {
         if settings.mesh_gateway.mode.is_empty() {
-            settings.mesh_gateway = general.clone();
+            settings.mesh_gateway = default_gateway.clone();
         }
         settings
     });
-    let overrides = for_upstreams.map(|settings| &*settings.overrides).unwrap_or_default();
-    let by_name: BTreeMap<Called, &UpstreamSettings> = overrides
+    let overrides = upstream_config.map(|settings| &*settings.overrides).unwrap_or_default();
+    let by_name: BTreeMap<UpstreamId, &UpstreamSettings> = overrides
         .iter()
         .map(|settings| {
             let (peer, name) = (settings.peer.clone(), settings.name.clone());
-            (Called { peer, tenancy: tenancy.clone(), name }, settings)
+            (UpstreamId { peer, tenancy: tenancy.clone(), name }, settings)
         })
         .collect();
-    called.extend(by_name.keys().cloned());
+    upstream_ids.extend(by_name.keys().cloned());
 
     let global = defaults.global.and_then(|global| global.config.as_ref());
-    let mut any: Map<String, Value> = Map::new();
+    let mut wildcard: Map<String, Value> = Map::new();
     let opaque = global.and_then(|config| config.get(MESH_GATEWAY));
-    any.extend(opaque.map(|gateway| (MESH_GATEWAY.to_owned(), gateway.clone())));
-    set_gateway(&mut any, &general);
-    if let Some(settings) = &for_all {
-        settings.write_to(&mut any);
+    wildcard.extend(opaque.map(|gateway| (MESH_GATEWAY.to_owned(), gateway.clone())));
+    set_gateway(&mut wildcard, &default_gateway);
+    if let Some(settings) = &upstream_defaults {
+        settings.write_to(&mut wildcard);
     }
-    set_gateway(&mut any, registered);
+    set_gateway(&mut wildcard, registered);
 
     let mut configs = BTreeMap::new();
-    for one in called {
+    for id in upstream_ids {
         let mut config = Map::new();
-        let spoken = defaults.global.map(|global| global.protocol().to_lowercase());
-        set_protocol(&mut config, &spoken.unwrap_or_default());
-        config.extend(any.clone());
-        if one.peer.is_empty()
-            && let Some(theirs) = entries.service_defaults(&one.tenancy, &one.name)
+        let global_protocol = defaults.global.map(|global| global.protocol().to_lowercase());
+        set_protocol(&mut config, &global_protocol.unwrap_or_default());
+        config.extend(wildcard.clone());
+        if id.peer.is_empty()
+            && let Some(target_defaults) = entries.service_defaults(&id.tenancy, &id.name)
         {
-            set_protocol(&mut config, &theirs.protocol);
+            set_protocol(&mut config, &target_defaults.protocol);
         }
-        set_gateway(&mut config, &general);
-        if let Some(settings) = &for_all {
+        set_gateway(&mut config, &default_gateway);
+        if let Some(settings) = &upstream_defaults {
             settings.write_to(&mut config);
         }
         set_gateway(&mut config, registered);
-        if let Some(settings) = by_name.get(&one) {
+        if let Some(settings) = by_name.get(&id) {
             settings.write_to(&mut config);
         }
         if !config.is_empty() {
-            configs.insert(one, config);
+            configs.insert(id, config);
         }
     }
-    if for_all.is_some() || !any.is_empty() {
+    if upstream_defaults.is_some() || !wildcard.is_empty() {
         let tenancy = tenancy.clone();
-        configs.insert(Called { peer: "".into(), tenancy, name: ANY.into() }, any);
+        configs.insert(UpstreamId { peer: "".into(), tenancy, name: WILDCARD.into() }, wildcard);
     }
     configs
 }

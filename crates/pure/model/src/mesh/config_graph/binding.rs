@@ -8,7 +8,7 @@ use crate::{
         ApiGateway, ApiGatewayListener, Condition, Entries, EntryKind, HttpRoute, InvalidEntry,
         ResourceReference, TcpRoute,
     },
-    mesh::discovery_chain::{ServiceId, chain_of},
+    mesh::discovery_chain::{ServiceId, compile_for_validation},
 };
 
 const ACCEPTED: &str = "Accepted";
@@ -18,31 +18,31 @@ const BOUND: &str = "Bound";
 type Protocols = BTreeMap<ServiceId, Result<Str, InvalidEntry>>;
 
 /// Returns the gateways and routes whose `Status` is out of date, each with its new status.
-pub fn settle(entries: &impl Entries, now: Timestamp) -> Vec<ConfigEntry> {
+pub fn reconcile_gateway_status(entries: &impl Entries, now: Timestamp) -> Vec<ConfigEntry> {
     let gateways = entries.entries(ApiGateway::KIND).into_iter();
     let mut gateways: Vec<Gateway<'_>> =
-        gateways.filter_map(|entry| Gateway::of(entry, entries)).collect();
-    let (mut settled, mut protocols) = (Vec::new(), Protocols::new());
+        gateways.filter_map(|entry| Gateway::from_entry(entry, entries)).collect();
+    let (mut updated, mut protocols) = (Vec::new(), Protocols::new());
     for kind in [HttpRoute::KIND, TcpRoute::KIND] {
         for entry in entries.entries(kind) {
-            let Some(route) = Route::of(entry) else { continue };
+            let Some(route) = Route::from_entry(entry) else { continue };
             let conditions =
                 route.conditions(route.problem(entries, &mut protocols), &mut gateways);
-            settled.extend(entry.with_conditions(conditions, now));
+            updated.extend(entry.with_conditions(conditions, now));
         }
     }
-    settled.extend(gateways.iter().filter_map(|gateway| gateway.settled(now)));
-    settled
+    updated.extend(gateways.iter().filter_map(|gateway| gateway.with_updated_status(now)));
+    updated
 }
 
 /// Returns the backend services of an `http-route` or `tcp-route`.
-pub(super) fn services_of_route(entry: &ConfigEntry) -> Vec<ServiceId> {
-    Route::of(entry).map(|route| route.services).unwrap_or_default()
+pub(super) fn route_services(entry: &ConfigEntry) -> Vec<ServiceId> {
+    Route::from_entry(entry).map(|route| route.services).unwrap_or_default()
 }
 
 impl ConfigEntry {
-    /// Returns `true` if the result of [`settle`] can depend on entries of this kind.
-    pub const fn concerns_gateways(&self) -> bool {
+    /// Returns `true` if the result of [`reconcile_gateway_status`] can depend on entries of this kind.
+    pub const fn affects_gateway_status(&self) -> bool {
         match self {
             Self::ApiGateway(_)
             | Self::FileSystemCertificate(_)
@@ -67,14 +67,14 @@ impl ConfigEntry {
 /// Builds a condition. An empty `resource` refers to the whole entry.
 fn condition(
     kind: &str,
-    holds: bool,
+    is_true: bool,
     reason: &str,
     message: &str,
     resource: ResourceReference,
 ) -> Condition {
     Condition {
         kind: kind.into(),
-        status: if holds { "True" } else { "False" }.into(),
+        status: if is_true { "True" } else { "False" }.into(),
         reason: reason.into(),
         message: message.into(),
         resource,
@@ -91,41 +91,49 @@ struct Gateway<'e> {
 struct Listener<'e> {
     settings: &'e ApiGatewayListener,
     /// Name of a referenced certificate that does not exist.
-    missing: Option<&'e Str>,
+    missing_certificate: Option<&'e Str>,
     /// Number of bound routes.
     routes: usize,
 }
 
 impl<'e> Gateway<'e> {
-    fn of(entry: &'e ConfigEntry, entries: &impl Entries) -> Option<Self> {
+    fn from_entry(entry: &'e ConfigEntry, entries: &impl Entries) -> Option<Self> {
         let gateway = ApiGateway::of(entry)?;
-        let id = ServiceId::beside(&gateway.tenancy, &gateway.name);
+        let id = ServiceId::in_tenancy(&gateway.tenancy, &gateway.name);
         let is_missing = |certificate: &&ResourceReference| {
-            let named = id.or(&certificate.partition, &certificate.namespace, &certificate.name);
-            entries.entry(&named.tenancy, &certificate.kind, &named.name).is_none()
+            let target = id.with_overrides(
+                &certificate.partition,
+                &certificate.namespace,
+                &certificate.name,
+            );
+            entries.entry(&target.tenancy, &certificate.kind, &target.name).is_none()
         };
         let listeners = gateway.listeners.iter().map(|settings| {
             let missing = settings.tls.certificates.iter().find(is_missing);
-            Listener { settings, missing: missing.map(|certificate| &certificate.name), routes: 0 }
+            Listener {
+                settings,
+                missing_certificate: missing.map(|certificate| &certificate.name),
+                routes: 0,
+            }
         });
         Some(Self { entry, listeners: listeners.collect(), id })
     }
 
     fn is_accepted(&self) -> bool {
-        self.listeners.iter().all(|listener| listener.missing.is_none())
+        self.listeners.iter().all(|listener| listener.missing_certificate.is_none())
     }
 
-    fn settled(&self, now: Timestamp) -> Option<ConfigEntry> {
-        let whole = ResourceReference::default();
+    fn with_updated_status(&self, now: Timestamp) -> Option<ConfigEntry> {
+        let entry_ref = ResourceReference::default();
         let mut conditions = vec![match self.is_accepted() {
-            true => condition(ACCEPTED, true, ACCEPTED, "gateway is valid", whole),
+            true => condition(ACCEPTED, true, ACCEPTED, "gateway is valid", entry_ref),
             false => {
                 let message = "gateway references invalid certificates";
-                condition(ACCEPTED, false, "InvalidCertificates", message, whole)
+                condition(ACCEPTED, false, "InvalidCertificates", message, entry_ref)
             }
         }];
         conditions.extend(self.listeners.iter().map(|listener| {
-            let part = self.part(listener);
+            let listener_ref = self.listener_ref(listener);
             // A TCP connection carries nothing to select among several routes.
             match &*listener.settings.protocol == "tcp" && listener.routes > 1 {
                 true => condition(
@@ -133,28 +141,28 @@ impl<'e> Gateway<'e> {
                     true,
                     "RouteConflict",
                     "TCP-based listeners currently only support binding a single route",
-                    part,
+                    listener_ref,
                 ),
                 false => {
                     let message = "listener has no route conflicts";
-                    condition("Conflicted", false, "NoConflict", message, part)
+                    condition("Conflicted", false, "NoConflict", message, listener_ref)
                 }
             }
         }));
         conditions.extend(self.listeners.iter().map(|listener| {
-            let (kind, part) = ("ResolvedRefs", self.part(listener));
-            match listener.missing {
-                None => condition(kind, true, kind, "resolved refs", part),
+            let (kind, listener_ref) = ("ResolvedRefs", self.listener_ref(listener));
+            match listener.missing_certificate {
+                None => condition(kind, true, kind, "resolved refs", listener_ref),
                 Some(name) => {
                     let message = format!("certificate {:?} not found", &**name);
-                    condition(kind, false, "InvalidCertificateRef", &message, part)
+                    condition(kind, false, "InvalidCertificateRef", &message, listener_ref)
                 }
             }
         }));
         self.entry.with_conditions(conditions, now)
     }
 
-    fn part(&self, listener: &Listener<'_>) -> ResourceReference {
+    fn listener_ref(&self, listener: &Listener<'_>) -> ResourceReference {
         ResourceReference {
             kind: ApiGateway::KIND.into(),
             name: self.id.name.clone(),
@@ -175,19 +183,23 @@ struct Route<'e> {
 }
 
 impl<'e> Route<'e> {
-    fn of(entry: &'e ConfigEntry) -> Option<Self> {
+    fn from_entry(entry: &'e ConfigEntry) -> Option<Self> {
         match entry {
             ConfigEntry::HttpRoute(route) => {
-                let id = ServiceId::beside(&route.tenancy, &route.name);
+                let id = ServiceId::in_tenancy(&route.tenancy, &route.name);
                 let services = route.rules.iter().flat_map(|rule| rule.services.iter());
-                let services = services.map(|to| id.or(&to.partition, &to.namespace, &to.name));
+                let services = services.map(|backend| {
+                    id.with_overrides(&backend.partition, &backend.namespace, &backend.name)
+                });
                 let (services, hosts) = (services.collect(), route.hostnames.as_slice());
                 Some(Self { id, protocol: "http", parents: &route.parents, hosts, services })
             }
             ConfigEntry::TcpRoute(route) => {
-                let id = ServiceId::beside(&route.tenancy, &route.name);
+                let id = ServiceId::in_tenancy(&route.tenancy, &route.name);
                 let services = route.services.iter();
-                let services = services.map(|to| id.or(&to.partition, &to.namespace, &to.name));
+                let services = services.map(|backend| {
+                    id.with_overrides(&backend.partition, &backend.namespace, &backend.name)
+                });
                 let services = services.collect();
                 Some(Self { id, protocol: "tcp", parents: &route.parents, hosts: &[], services })
             }
@@ -201,22 +213,22 @@ impl<'e> Route<'e> {
         problem: Option<(&str, String)>,
         gateways: &mut [Gateway<'_>],
     ) -> Vec<Condition> {
-        let whole = ResourceReference::default();
+        let entry_ref = ResourceReference::default();
         let mut conditions = vec![match &problem {
-            None => condition(ACCEPTED, true, ACCEPTED, "route is valid", whole),
-            Some((reason, message)) => condition(ACCEPTED, false, reason, message, whole),
+            None => condition(ACCEPTED, true, ACCEPTED, "route is valid", entry_ref),
+            Some((reason, message)) => condition(ACCEPTED, false, reason, message, entry_ref),
         }];
         for parent in self.parents {
-            let named = self.id.or(&parent.partition, &parent.namespace, &parent.name);
-            let gateway = gateways.iter_mut().find(|gateway| gateway.id == named);
-            let parent_is = |holds, reason: &str, message: &str| {
-                condition(BOUND, holds, reason, message, parent.clone())
+            let target = self.id.with_overrides(&parent.partition, &parent.namespace, &parent.name);
+            let gateway = gateways.iter_mut().find(|gateway| gateway.id == target);
+            let bound_condition = |is_true, reason: &str, message: &str| {
+                condition(BOUND, is_true, reason, message, parent.clone())
             };
             conditions.push(match gateway {
-                None => parent_is(false, "GatewayNotFound", "gateway was not found"),
+                None => bound_condition(false, "GatewayNotFound", "gateway was not found"),
                 Some(gateway) => match self.bind(parent, gateway, problem.is_none()) {
-                    Ok(()) => parent_is(true, BOUND, "successfully bound route"),
-                    Err(message) => parent_is(false, "FailedToBind", &message),
+                    Ok(()) => bound_condition(true, BOUND, "successfully bound route"),
+                    Err(message) => bound_condition(false, "FailedToBind", &message),
                 },
             });
         }
@@ -233,8 +245,8 @@ impl<'e> Route<'e> {
             let message = "route must target at least one upstream service".to_owned();
             return Some(("NoUpstreamServicesTargeted", message));
         }
-        let of_service = |service: &ServiceId| {
-            let compile = || chain_of(entries, service).map(|chain| chain.protocol);
+        let service_problem = |service: &ServiceId| {
+            let compile = || compile_for_validation(entries, service).map(|chain| chain.protocol);
             match protocols.entry(service.clone()).or_insert_with(compile) {
                 Err(problem) => Some(problem.0.clone()),
                 Ok(protocol) if **protocol != *self.protocol => {
@@ -243,7 +255,7 @@ impl<'e> Route<'e> {
                 Ok(_) => None,
             }
         };
-        let problem = self.services.iter().find_map(of_service);
+        let problem = self.services.iter().find_map(service_problem);
         problem.map(|problem| ("InvalidDiscoveryChain", problem))
     }
 
@@ -255,38 +267,40 @@ impl<'e> Route<'e> {
         is_accepted: bool,
     ) -> Result<(), String> {
         let (name, section) = (gateway.id.name.clone(), &*parent.section_name);
-        let failed = |why: &str| Err(format!("failed to bind route to gateway {name}: {why}"));
+        let failed =
+            |reason: &str| Err(format!("failed to bind route to gateway {name}: {reason}"));
         if !gateway.is_accepted() {
             return failed("gateway has not been accepted");
         }
         if !is_accepted {
             return failed("route has not been accepted");
         }
-        let is_meant = |listener: &&mut Listener<'_>| {
+        let is_selected = |listener: &&mut Listener<'_>| {
             section.is_empty() || *listener.settings.name == *section
         };
-        let (mut is_bound, mut why) = (false, format!("it has no listener {section:?}"));
-        for listener in gateway.listeners.iter_mut().filter(is_meant) {
+        let (mut is_bound, mut reason) = (false, format!("it has no listener {section:?}"));
+        for listener in gateway.listeners.iter_mut().filter(is_selected) {
             let settings = listener.settings;
             if *settings.protocol != *self.protocol {
-                why = format!("listener {} is not a {} listener", &*settings.name, self.protocol);
-            } else if !self.is_for(&settings.hostname) {
-                why = format!("listener {} has none of the route's hostnames", &*settings.name);
+                reason =
+                    format!("listener {} is not a {} listener", &*settings.name, self.protocol);
+            } else if !self.matches_hostname(&settings.hostname) {
+                reason = format!("listener {} has none of the route's hostnames", &*settings.name);
             } else {
                 listener.routes += 1;
                 is_bound = true;
             }
         }
-        if is_bound { Ok(()) } else { failed(&why) }
+        if is_bound { Ok(()) } else { failed(&reason) }
     }
 
     /// Returns `true` if a listener with `hostname` can serve this route.
-    fn is_for(&self, hostname: &str) -> bool {
+    fn matches_hostname(&self, hostname: &str) -> bool {
         let suffix = if hostname.is_empty() { Some("") } else { hostname.strip_prefix('*') };
-        let is_met = |host: &Str| match suffix {
+        let matches_host = |host: &Str| match suffix {
             Some(suffix) => host.ends_with(suffix),
             None => **host == *hostname,
         };
-        self.hosts.is_empty() || self.hosts.iter().any(is_met)
+        self.hosts.is_empty() || self.hosts.iter().any(matches_host)
     }
 }

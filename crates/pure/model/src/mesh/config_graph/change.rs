@@ -5,15 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{
     exports::{Exports, check_exported_chain},
     gateways::{check_clash, check_listeners},
-    links::{CHAIN_KINDS, Links, callers_of, id_of, linked_services},
+    links::{CHAIN_KINDS, Links, callers_of, entry_service_id, linked_services},
 };
 use crate::{
     ConfigEntry, Str, Tenancy,
     config_entry::{
-        Entries, EntryKind, InvalidEntry, Mesh, ServiceIntentions, ServiceResolver, refuse,
-        refuse_all,
+        Entries, EntryKind, InvalidEntry, Mesh, ServiceIntentions, ServiceResolver, reject,
+        reject_all,
     },
-    mesh::discovery_chain::{ServiceId, chain_of, is_http_like, protocol},
+    mesh::discovery_chain::{ServiceId, compile_for_validation, is_http_like, protocol},
 };
 
 /// Validates a change to the entry `kind`/`name`. `before` and `after` differ only in that entry,
@@ -34,46 +34,47 @@ pub fn check_change(
     if keeps_chains_valid(before, after, tenancy, kind, name) {
         return Ok(());
     }
-    let own = ServiceId { tenancy: tenancy.clone(), name: name.clone() };
+    let changed = ServiceId { tenancy: tenancy.clone(), name: name.clone() };
     let mut chains: Vec<ServiceId> = Vec::new();
     let intentions = match (kind, new) {
         ("exported-services", Some(ConfigEntry::ExportedServices(entry))) => {
-            return Exports::of(entry).check_all(after);
+            return Exports::new(entry).check_all(after);
         }
         ("service-intentions", Some(ConfigEntry::ServiceIntentions(entry))) => {
             check_jwt_providers(entry, after)?;
             vec![entry]
         }
         ("ingress-gateway", Some(ConfigEntry::IngressGateway(entry))) => {
-            check_clash(after, &own, kind, "terminating-gateway")?;
+            check_clash(after, &changed, kind, "terminating-gateway")?;
             return check_listeners(after, entry);
         }
         ("terminating-gateway", Some(_)) => {
-            return check_clash(after, &own, kind, "ingress-gateway");
+            return check_clash(after, &changed, kind, "ingress-gateway");
         }
-        ("jwt-provider", None) => return check_issuer_is_unused(name, after, partition),
+        ("jwt-provider", None) => return check_provider_is_unused(name, after, partition),
         ("proxy-defaults", _) => {
-            let all = CHAIN_KINDS.iter().flat_map(|kind| after.entries(kind)).map(id_of);
+            let all = CHAIN_KINDS.iter().flat_map(|kind| after.entries(kind)).map(entry_service_id);
             chains.extend(all.filter(|service| *service.tenancy.partition == *partition));
             after.service_intentions(partition)
         }
         ("service-defaults" | "service-resolver" | "service-router" | "service-splitter", _) => {
             // Entry names are case-insensitive.
-            let is_own = |other: &ServiceId| {
-                other.tenancy == own.tenancy && other.name.eq_ignore_ascii_case(&own.name)
+            let is_changed = |other: &ServiceId| {
+                other.tenancy == changed.tenancy && other.name.eq_ignore_ascii_case(&changed.name)
             };
-            let linked = CHAIN_KINDS.iter().flat_map(|kind| after.leading_to(kind, &own));
-            let linked =
-                linked.filter(|entry| linked_services(entry).iter().any(is_own)).map(id_of);
+            let linked = CHAIN_KINDS.iter().flat_map(|kind| after.leading_to(kind, &changed));
+            let linked = linked
+                .filter(|entry| linked_services(entry).iter().any(is_changed))
+                .map(entry_service_id);
             // Check the entry's own chain first, since its error is the most relevant.
-            chains.extend([own.clone()].into_iter().chain(linked));
-            about_callers_of(&own, after)
+            chains.extend([changed.clone()].into_iter().chain(linked));
+            affected_intentions(&changed, after)
         }
         _ => return Ok(()),
     };
-    let of_services = intentions.iter().filter(|entry| &*entry.name != "*");
-    chains.extend(of_services.map(|entry| ServiceId::from(*entry)));
-    let protocols = check_chains(before, after, &own, chains)?;
+    let exact = intentions.iter().filter(|entry| &*entry.name != "*");
+    chains.extend(exact.map(|entry| ServiceId::from(*entry)));
+    let protocols = check_chains(before, after, &changed, chains)?;
     intentions.into_iter().try_for_each(|entry| check_permissions(before, entry, &protocols))
 }
 
@@ -87,7 +88,11 @@ pub(super) fn keeps_chains_valid(
     name: &str,
 ) -> bool {
     /// Returns the protocol, and whether the service is external.
-    fn decisive(entries: &impl Entries, tenancy: &Tenancy, name: Option<&str>) -> (String, bool) {
+    fn chain_inputs(
+        entries: &impl Entries,
+        tenancy: &Tenancy,
+        name: Option<&str>,
+    ) -> (String, bool) {
         let own = name.and_then(|name| entries.service_defaults(tenancy, name));
         let is_external = own.is_some_and(|own| !own.external_sni.is_empty());
         (protocol(own, entries.proxy_defaults(&tenancy.partition)), is_external)
@@ -97,27 +102,28 @@ pub(super) fn keeps_chains_valid(
         "service-defaults" => Some(name),
         _ => return false,
     };
-    decisive(before, tenancy, name) == decisive(after, tenancy, name)
+    chain_inputs(before, tenancy, name) == chain_inputs(after, tenancy, name)
 }
 
 /// Returns each service with a resolver, splitter or router whose chain fails to compile, with the
 /// error.
 pub fn broken_chains(entries: &impl Entries) -> Vec<(ServiceId, InvalidEntry)> {
     let services: BTreeSet<ServiceId> =
-        CHAIN_KINDS.iter().flat_map(|kind| entries.entries(kind)).map(id_of).collect();
-    let broken = |service| chain_of(entries, &service).err().map(|problem| (service, problem));
+        CHAIN_KINDS.iter().flat_map(|kind| entries.entries(kind)).map(entry_service_id).collect();
+    let broken =
+        |service| compile_for_validation(entries, &service).err().map(|problem| (service, problem));
     services.into_iter().filter_map(broken).collect()
 }
 
 /// Returns the intentions for `service` and for the services in its partition whose chains can lead
 /// to it. A change to its entries cannot affect any others.
-fn about_callers_of<'e>(
+fn affected_intentions<'e>(
     service: &ServiceId,
     entries: &'e impl Links,
 ) -> Vec<&'e ServiceIntentions> {
     let found = callers_of(service, &[ServiceResolver::KIND], entries);
     let in_partition = found.iter().filter(|id| id.tenancy.partition == service.tenancy.partition);
-    in_partition.filter_map(|ServiceId { tenancy, name }| entries.one(tenancy, name)).collect()
+    in_partition.filter_map(|ServiceId { tenancy, name }| entries.entry_as(tenancy, name)).collect()
 }
 
 /// Validates the chains of `services` and returns the protocol of each valid one.
@@ -128,12 +134,12 @@ fn about_callers_of<'e>(
 fn check_chains(
     before: &impl Entries,
     after: &impl Entries,
-    own: &ServiceId,
+    changed: &ServiceId,
     services: Vec<ServiceId>,
 ) -> Result<BTreeMap<ServiceId, Str>, InvalidEntry> {
     let mut protocols = BTreeMap::new();
-    let mut exports = ExportsOfAll::default();
-    let mut exports_before = ExportsOfAll::default();
+    let mut exports = ExportsByPartition::default();
+    let mut exports_before = ExportsByPartition::default();
     for service in services {
         if protocols.contains_key(&service) {
             continue;
@@ -145,9 +151,11 @@ fn check_chains(
             Err(problem) => {
                 // Checking `before` against itself yields the error that existed before the change.
                 let old = check_chain(before, before, &service, &mut exports_before);
-                let stays_broken =
-                    || chain_of(before, &service).is_err() && chain_of(after, &service).is_err();
-                if old.as_ref() != Err(&problem) && (service == *own || !stays_broken()) {
+                let stays_broken = || {
+                    compile_for_validation(before, &service).is_err()
+                        && compile_for_validation(after, &service).is_err()
+                };
+                if old.as_ref() != Err(&problem) && (service == *changed || !stays_broken()) {
                     return Err(problem);
                 }
             }
@@ -157,7 +165,7 @@ fn check_chains(
 }
 
 /// Exports by partition.
-type ExportsOfAll<'e> = BTreeMap<Str, Exports<'e>>;
+type ExportsByPartition<'e> = BTreeMap<Str, Exports<'e>>;
 
 /// Validates one chain and returns its protocol. `exports` caches the exports of `after` by
 /// partition.
@@ -165,13 +173,13 @@ fn check_chain<'e>(
     before: &impl Entries,
     after: &'e impl Entries,
     service: &ServiceId,
-    exports: &mut ExportsOfAll<'e>,
+    exports: &mut ExportsByPartition<'e>,
 ) -> Result<Str, InvalidEntry> {
-    let chain = chain_of(after, service)?;
+    let chain = compile_for_validation(after, service)?;
     let partition = &service.tenancy.partition;
-    let exports = exports
-        .entry(partition.clone())
-        .or_insert_with(|| after.exported_services(partition).map(Exports::of).unwrap_or_default());
+    let exports = exports.entry(partition.clone()).or_insert_with(|| {
+        after.exported_services(partition).map(Exports::new).unwrap_or_default()
+    });
     if exports.contains(service, after) {
         check_exported_chain(before, after, service, &chain)?;
     }
@@ -194,7 +202,7 @@ fn check_mutual_tls_mode(
     if !is_permissive(new) || is_permissive(old) || is_allowed {
         return Ok(());
     }
-    refuse(
+    reject(
         "cannot set MutualTLSMode=permissive because AllowEnablingPermissiveMutualTLS=false in the mesh config entry",
     )
 }
@@ -209,21 +217,21 @@ fn check_jwt_providers(
     let problems: Vec<String> = absent
         .map(|name| format!("Referenced JWT Provider does not exist. Provider Name: {name}"))
         .collect();
-    refuse_all(&problems)
+    reject_all(&problems)
 }
 
-fn check_issuer_is_unused(
+fn check_provider_is_unused(
     issuer: &str,
     entries: &impl Entries,
     partition: &str,
 ) -> Result<(), InvalidEntry> {
     let intentions = entries.service_intentions(partition);
-    let asks = |entry: &&&ServiceIntentions| {
+    let uses_provider = |entry: &&&ServiceIntentions| {
         entry.jwt_providers().iter().any(|provider| ***provider == *issuer)
     };
-    let Some(entry) = intentions.iter().find(asks) else { return Ok(()) };
+    let Some(entry) = intentions.iter().find(uses_provider) else { return Ok(()) };
     let name = &*entry.name;
-    refuse(format!(
+    reject(format!(
         "cannot delete jwt provider config entry referenced by an intention. Provider name: {issuer}, intention name: {name}"
     ))
 }
@@ -243,11 +251,13 @@ fn check_permissions(
     let old = before.entry(&service.tenancy, "service-intentions", &service.name);
     let had_permissions =
         matches!(old, Some(ConfigEntry::ServiceIntentions(old)) if has_permissions(old));
-    if had_permissions && chain_of(before, &service).is_ok_and(|old| old.protocol == *protocol) {
+    if had_permissions
+        && compile_for_validation(before, &service).is_ok_and(|old| old.protocol == *protocol)
+    {
         return Ok(());
     }
     let text = service.to_string();
-    refuse(format!(
+    reject(format!(
         "service {text:?} has protocol {protocol:?}, which is incompatible with L7 intentions permissions"
     ))
 }

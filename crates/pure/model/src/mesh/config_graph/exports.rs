@@ -9,13 +9,13 @@ use std::{
 use crate::{
     Str, Tenancy,
     config_entry::{
-        Entries, ExportedService, ExportedServices, InvalidEntry, ServiceResolver, refuse,
+        Entries, ExportedService, ExportedServices, InvalidEntry, ServiceResolver, reject,
     },
-    mesh::discovery_chain::{Chain, ServiceId, chain_of, is_http_like, resolvers},
-    tenancy::covers,
+    mesh::discovery_chain::{Chain, ServiceId, compile_for_validation, is_http_like, resolvers},
+    tenancy::namespace_matches,
 };
 
-const ANY: &str = "*";
+const WILDCARD: &str = "*";
 
 /// The services of one partition that are exported to any peer.
 #[derive(Debug, Default)]
@@ -24,37 +24,40 @@ pub(super) struct Exports<'e> {
     services: &'e [ExportedService],
     /// Namespaces exported with `*`, possibly including the wildcard namespace. Only their services
     /// with a resolver can violate a rule.
-    whole: BTreeSet<&'e Str>,
+    wildcard_namespaces: BTreeSet<&'e Str>,
     /// Explicitly exported services as (namespace, name). Built on the second lookup, because most
     /// writes look up only one among thousands.
     names: OnceCell<BTreeSet<(&'e str, &'e str)>>,
-    was_asked: Cell<bool>,
+    was_queried: Cell<bool>,
 }
 
 impl<'e> Exports<'e> {
-    pub(super) fn of(entry: &'e ExportedServices) -> Self {
+    pub(super) fn new(entry: &'e ExportedServices) -> Self {
         let mut exports = Self {
             partition: entry.tenancy.partition(),
             services: &entry.services,
             ..Self::default()
         };
-        let whole = entry.services.iter().filter(|service| &*service.name == ANY);
-        exports.whole =
-            whole.filter(|service| is_seen(service)).map(|service| &service.namespace).collect();
+        let wildcards = entry.services.iter().filter(|service| &*service.name == WILDCARD);
+        exports.wildcard_namespaces = wildcards
+            .filter(|service| has_peer_consumer(service))
+            .map(|service| &service.namespace)
+            .collect();
         exports
     }
 
     pub(super) fn contains(&self, service: &ServiceId, entries: &impl Entries) -> bool {
         let ServiceId { tenancy, name } = service;
         self.is_named(service)
-            || self.is_whole(service) && entries.service_resolver(tenancy, name).is_some()
+            || self.is_wildcard_exported(service)
+                && entries.service_resolver(tenancy, name).is_some()
     }
 
     /// Iterates over the explicitly exported services as (namespace, name).
     fn named(&self) -> impl Iterator<Item = (&'e str, &'e str)> {
-        let named = self.services.iter().filter(|service| &*service.name != ANY);
+        let named = self.services.iter().filter(|service| &*service.name != WILDCARD);
         named
-            .filter(|service| is_seen(service))
+            .filter(|service| has_peer_consumer(service))
             .map(|service| (&*service.namespace, &*service.name))
     }
 
@@ -63,15 +66,18 @@ impl<'e> Exports<'e> {
         if *service.tenancy.partition != *self.partition {
             return false;
         }
-        if !self.was_asked.replace(true) {
+        if !self.was_queried.replace(true) {
             return self.named().any(|named| named == name);
         }
         self.names.get_or_init(|| self.named().collect()).contains(&name)
     }
 
-    fn is_whole(&self, service: &ServiceId) -> bool {
+    fn is_wildcard_exported(&self, service: &ServiceId) -> bool {
         *service.tenancy.partition == *self.partition
-            && self.whole.iter().any(|wanted| covers(wanted, &service.tenancy.namespace))
+            && self
+                .wildcard_namespaces
+                .iter()
+                .any(|pattern| namespace_matches(pattern, &service.tenancy.namespace))
     }
 
     /// Validates the chains of all exported services.
@@ -82,13 +88,13 @@ impl<'e> Exports<'e> {
         };
         let mut services: BTreeSet<ServiceId> = self.named().map(id).collect();
         let with_resolver = entries.service_resolvers().into_iter().map(ServiceId::from);
-        services.extend(with_resolver.filter(|service| self.is_whole(service)));
+        services.extend(with_resolver.filter(|service| self.is_wildcard_exported(service)));
         services.iter().try_for_each(|service| check_local(entries, service))
     }
 }
 
 /// Returns `true` if any consumer is a peer rather than a local partition.
-fn is_seen(service: &ExportedService) -> bool {
+fn has_peer_consumer(service: &ExportedService) -> bool {
     service.consumers.iter().any(|consumer| !consumer.peer.is_empty())
 }
 
@@ -105,28 +111,28 @@ pub(super) fn check_exported_chain(
         return Ok(());
     }
     // A broken chain, such as after a namespace deletion, had no target and may be fixed.
-    let Ok(old) = chain_of(before, service) else { return Ok(()) };
-    let Some(new) = chain.own_target() else { return Ok(()) };
-    if old.own_target().is_some_and(|old| old.is_same_identity(new)) {
+    let Ok(old) = compile_for_validation(before, service) else { return Ok(()) };
+    let Some(new) = chain.primary_target() else { return Ok(()) };
+    if old.primary_target().is_some_and(|old| old.is_same_identity(new)) {
         return Ok(());
     }
     let (text, protocol, target) = (service.to_string(), &*chain.protocol, &*new.id);
-    refuse(format!(
+    reject(format!(
         "peer exported service {text:?} uses protocol={protocol:?} and cannot introduce new discovery chain targets like {target:?}"
     ))
 }
 
 fn check_local(entries: &impl Entries, service: &ServiceId) -> Result<(), InvalidEntry> {
-    let problem = resolvers(entries, service).into_values().flatten().find_map(leads_away);
+    let problem = resolvers(entries, service).into_values().flatten().find_map(non_local_target);
     problem.map_or(Ok(()), |problem| {
         let text = service.to_string();
-        refuse(format!("peer exported service {text:?} contains {problem}"))
+        reject(format!("peer exported service {text:?} contains {problem}"))
     })
 }
 
 /// Describes a redirect or failover that leaves the partition or datacenter. Failover to peers and
 /// partitions is allowed, because gateways skip it.
-fn leads_away(resolver: &ServiceResolver) -> Option<&'static str> {
+fn non_local_target(resolver: &ServiceResolver) -> Option<&'static str> {
     if let Some(redirect) = &resolver.redirect {
         if !redirect.datacenter.is_empty() {
             return Some("cross-datacenter resolver redirect");
@@ -138,9 +144,9 @@ fn leads_away(resolver: &ServiceResolver) -> Option<&'static str> {
             return Some("cross-partition resolver redirect");
         }
     }
-    let is_far = resolver.failover.values().any(|failover| {
+    let crosses_datacenter = resolver.failover.values().any(|failover| {
         let to_datacenter = failover.targets.iter().any(|target| !target.datacenter.is_empty());
         !failover.datacenters.is_empty() || to_datacenter
     });
-    is_far.then_some("cross-datacenter failover")
+    crosses_datacenter.then_some("cross-datacenter failover")
 }

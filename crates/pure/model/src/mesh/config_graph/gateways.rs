@@ -5,9 +5,9 @@ use crate::{
     Str, Tenancy,
     config_entry::{
         Entries, EntryKind, IngressGateway, IngressListener, InvalidEntry, ServiceRouter,
-        ServiceSplitter, refuse,
+        ServiceSplitter, reject,
     },
-    mesh::discovery_chain::{ServiceId, chain_of},
+    mesh::discovery_chain::{ServiceId, compile_for_validation},
 };
 
 /// Rejects a gateway entry if a gateway of kind `other` has the same name.
@@ -21,7 +21,7 @@ pub(super) fn check_clash(
     if entries.entry(&gateway.tenancy, other, name).is_none() {
         return Ok(());
     }
-    refuse(format!(
+    reject(format!(
         "cannot create a {kind:?} config entry with name {name:?}, a {other:?} config entry with that name already exists"
     ))
 }
@@ -31,10 +31,10 @@ pub(super) fn check_listeners(
     entries: &impl Entries,
     gateway: &IngressGateway,
 ) -> Result<(), InvalidEntry> {
-    for (listener, service) in behind(gateway) {
-        let spoken = chain_of(entries, &service)?.protocol;
-        if spoken != listener.protocol {
-            return refuse(mismatch(&service, &spoken, listener));
+    for (listener, service) in listener_services(gateway) {
+        let actual_protocol = compile_for_validation(entries, &service)?.protocol;
+        if actual_protocol != listener.protocol {
+            return reject(mismatch(&service, &actual_protocol, listener));
         }
     }
     Ok(())
@@ -58,51 +58,62 @@ pub fn check_ingress(
     let gateways = match kind {
         "proxy-defaults" => after.entries(IngressGateway::KIND),
         "service-defaults" | "service-resolver" | "service-router" | "service-splitter" => {
-            let own = ServiceId { tenancy: tenancy.clone(), name: name.clone() };
-            after.leading_to(IngressGateway::KIND, &own)
+            let changed = ServiceId { tenancy: tenancy.clone(), name: name.clone() };
+            after.leading_to(IngressGateway::KIND, &changed)
         }
         _ => return Ok(()),
     };
-    let is_concerned = |service: &ServiceId| match kind {
+    let is_affected = |service: &ServiceId| match kind {
         "proxy-defaults" => service.tenancy.partition == tenancy.partition,
         _ => service.tenancy == *tenancy && service.name.eq_ignore_ascii_case(name),
     };
-    let mut behind = gateways.into_iter().filter_map(IngressGateway::of).flat_map(behind);
-    let problem = behind.find_map(|(listener, service)| {
-        let problem = is_concerned(&service).then(|| odd(after, &service, listener)).flatten()?;
-        (odd(before, &service, listener).as_ref() != Some(&problem)).then_some(problem)
+    let mut services =
+        gateways.into_iter().filter_map(IngressGateway::of).flat_map(listener_services);
+    let problem = services.find_map(|(listener, service)| {
+        let problem = is_affected(&service)
+            .then(|| protocol_conflict(after, &service, listener))
+            .flatten()?;
+        (protocol_conflict(before, &service, listener).as_ref() != Some(&problem))
+            .then_some(problem)
     });
-    problem.map_or(Ok(()), refuse)
+    problem.map_or(Ok(()), reject)
 }
 
 /// Iterates over a gateway's non-wildcard services, each with its listener.
-fn behind(gateway: &IngressGateway) -> impl Iterator<Item = (&IngressListener, ServiceId)> {
-    let own = ServiceId::beside(&gateway.tenancy, &gateway.name);
-    let named = gateway
+fn listener_services(
+    gateway: &IngressGateway,
+) -> impl Iterator<Item = (&IngressListener, ServiceId)> {
+    let gateway_id = ServiceId::in_tenancy(&gateway.tenancy, &gateway.name);
+    let pairs = gateway
         .listeners
         .iter()
         .flat_map(|listener| listener.services.iter().map(move |service| (listener, service)));
-    named.filter(|(_, service)| &*service.name != "*").map(move |(listener, service)| {
-        (listener, own.or(&service.partition, &service.namespace, &service.name))
+    pairs.filter(|(_, service)| &*service.name != "*").map(move |(listener, service)| {
+        (listener, gateway_id.with_overrides(&service.partition, &service.namespace, &service.name))
     })
 }
 
 /// Returns an error message if an existing listener cannot serve `service`. A `tcp` listener
 /// accepts any service without a router or splitter.
-fn odd(entries: &impl Entries, service: &ServiceId, listener: &IngressListener) -> Option<String> {
+fn protocol_conflict(
+    entries: &impl Entries,
+    service: &ServiceId,
+    listener: &IngressListener,
+) -> Option<String> {
     let ServiceId { tenancy, name } = service;
-    let spoken = chain_of(entries, service).ok()?.protocol;
-    let is_plain = || {
-        entries.one::<ServiceRouter>(tenancy, name).is_none()
-            && entries.one::<ServiceSplitter>(tenancy, name).is_none()
+    let actual_protocol = compile_for_validation(entries, service).ok()?.protocol;
+    let has_no_l7_routing = || {
+        entries.entry_as::<ServiceRouter>(tenancy, name).is_none()
+            && entries.entry_as::<ServiceSplitter>(tenancy, name).is_none()
     };
-    let goes = spoken == listener.protocol || (&*listener.protocol == "tcp" && is_plain());
-    (!goes).then(|| mismatch(service, &spoken, listener))
+    let is_compatible = actual_protocol == listener.protocol
+        || (&*listener.protocol == "tcp" && has_no_l7_routing());
+    (!is_compatible).then(|| mismatch(service, &actual_protocol, listener))
 }
 
-fn mismatch(service: &ServiceId, spoken: &str, listener: &IngressListener) -> String {
+fn mismatch(service: &ServiceId, actual_protocol: &str, listener: &IngressListener) -> String {
     let (text, expected) = (service.to_string(), &*listener.protocol);
     format!(
-        "service {text:?} has protocol {spoken:?}, which does not match defined listener protocol {expected:?}"
+        "service {text:?} has protocol {actual_protocol:?}, which does not match defined listener protocol {expected:?}"
     )
 }

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use super::binding::services_of_route;
+use super::binding::route_services;
 use crate::{
     ConfigEntry,
     config_entry::{
         Entries, EntryKind, HttpRoute, ServiceResolver, ServiceRouter, ServiceSplitter, TcpRoute,
     },
     mesh::{
-        discovery_chain::{ServiceId, related, routed, split},
-        gateway_service::behind_gateway,
+        discovery_chain::{ServiceId, resolver_services, router_services, split},
+        gateway_service::gateway_service_ids,
     },
 };
 
@@ -24,9 +24,11 @@ pub trait Links: Entries {
     /// Returns the entries of `kind` whose [`linked_services`] include `service`, ignoring case, in
     /// the order of [`Entries::entries`]. The default implementation scans the whole kind.
     fn leading_to(&self, kind: &str, service: &ServiceId) -> Vec<&ConfigEntry> {
-        let wanted = folded(service.clone());
+        let target = lowercased(service.clone());
         let mut entries = self.entries(kind);
-        entries.retain(|entry| linked_services(entry).into_iter().any(|to| folded(to) == wanted));
+        entries.retain(|entry| {
+            linked_services(entry).into_iter().any(|linked| lowercased(linked) == target)
+        });
         entries
     }
 }
@@ -34,11 +36,11 @@ pub trait Links: Entries {
 /// Returns the services that an entry sends traffic to directly.
 pub fn linked_services(entry: &ConfigEntry) -> Vec<ServiceId> {
     match entry {
-        ConfigEntry::ServiceResolver(resolver) => related(resolver).into_iter().collect(),
-        ConfigEntry::ServiceRouter(router) => routed(router),
+        ConfigEntry::ServiceResolver(resolver) => resolver_services(resolver).into_iter().collect(),
+        ConfigEntry::ServiceRouter(router) => router_services(router),
         ConfigEntry::ServiceSplitter(splitter) => split(splitter),
-        ConfigEntry::HttpRoute(_) | ConfigEntry::TcpRoute(_) => services_of_route(entry),
-        _ => behind_gateway(entry),
+        ConfigEntry::HttpRoute(_) | ConfigEntry::TcpRoute(_) => route_services(entry),
+        _ => gateway_service_ids(entry),
     }
 }
 
@@ -46,13 +48,13 @@ pub fn linked_services(entry: &ConfigEntry) -> Vec<ServiceId> {
 /// route.
 pub fn reaches_gateway_route(changed: &ConfigEntry, entries: &impl Links) -> bool {
     if changed.kind() != "service-defaults" && !CHAIN_KINDS.contains(&changed.kind()) {
-        return changed.concerns_gateways();
+        return changed.affects_gateway_status();
     }
     let has_route = |service: &ServiceId| {
         let kinds = [HttpRoute::KIND, TcpRoute::KIND];
         kinds.iter().any(|kind| !entries.leading_to(kind, service).is_empty())
     };
-    callers_of(&id_of(changed), &CHAIN_KINDS, entries).iter().any(has_route)
+    callers_of(&entry_service_id(changed), &CHAIN_KINDS, entries).iter().any(has_route)
 }
 
 /// Returns `service` and all services that transitively lead to it through entries of `kinds`, with
@@ -62,11 +64,11 @@ pub(super) fn callers_of(
     kinds: &[&str],
     entries: &impl Links,
 ) -> BTreeSet<ServiceId> {
-    let (mut found, mut left) = (BTreeSet::new(), vec![folded(service.clone())]);
-    while let Some(service) = left.pop() {
+    let (mut found, mut pending) = (BTreeSet::new(), vec![lowercased(service.clone())]);
+    while let Some(service) = pending.pop() {
         if !found.contains(&service) {
-            let leading = kinds.iter().flat_map(|kind| entries.leading_to(kind, &service));
-            left.extend(leading.map(|entry| folded(id_of(entry))));
+            let referrers = kinds.iter().flat_map(|kind| entries.leading_to(kind, &service));
+            pending.extend(referrers.map(|entry| lowercased(entry_service_id(entry))));
             found.insert(service);
         }
     }
@@ -74,10 +76,10 @@ pub(super) fn callers_of(
 }
 
 /// Returns the service that an entry is named after.
-pub(super) fn id_of(entry: &ConfigEntry) -> ServiceId {
-    ServiceId::beside(entry.tenancy(), entry.name())
+pub(super) fn entry_service_id(entry: &ConfigEntry) -> ServiceId {
+    ServiceId::in_tenancy(entry.tenancy(), entry.name())
 }
 
-fn folded(service: ServiceId) -> ServiceId {
+fn lowercased(service: ServiceId) -> ServiceId {
     ServiceId { name: service.name.to_lowercase().into(), ..service }
 }

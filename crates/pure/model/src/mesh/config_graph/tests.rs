@@ -12,49 +12,52 @@ use crate::{ConfigEntry, Tenancy, config_entry::Entries, tenancy::DEFAULT};
 type Key = (Tenancy, String, String);
 
 #[derive(Clone, Default)]
-struct Shop {
+struct TestEntries {
     entries: BTreeMap<Key, ConfigEntry>,
     /// Number of entries read.
-    seen: Rc<Cell<usize>>,
+    reads: Rc<Cell<usize>>,
 }
 
-impl Links for Shop {}
+impl Links for TestEntries {}
 
-impl Entries for Shop {
+impl Entries for TestEntries {
     fn entry(&self, tenancy: &Tenancy, kind: &str, name: &str) -> Option<&ConfigEntry> {
-        self.seen.set(self.seen.get() + 1);
+        self.reads.set(self.reads.get() + 1);
         self.entries.get(&(tenancy.clone(), kind.to_owned(), name.to_owned()))
     }
 
     fn entries(&self, kind: &str) -> Vec<&ConfigEntry> {
         let entries = self.entries.iter().filter(|((_, of, _), _)| of == kind);
         let entries: Vec<&ConfigEntry> = entries.map(|(_, entry)| entry).collect();
-        self.seen.set(self.seen.get() + entries.len());
+        self.reads.set(self.reads.get() + entries.len());
         entries
     }
 }
 
-impl Shop {
+impl TestEntries {
     fn put(&mut self, json: &Value) -> String {
         let mut entry = ConfigEntry::decode(json).unwrap();
-        let given = |part: &str| json[part].as_str().unwrap_or(DEFAULT).into();
-        let tenancy = Tenancy { partition: given("Partition"), namespace: given("Namespace") };
+        let name_or_default = |part: &str| json[part].as_str().unwrap_or(DEFAULT).into();
+        let tenancy = Tenancy {
+            partition: name_or_default("Partition"),
+            namespace: name_or_default("Namespace"),
+        };
         entry.set_tenancy(&tenancy);
         entry.normalise().unwrap();
         let key = (tenancy, entry.kind().to_owned(), entry.name().to_string());
         let mut after = self.clone();
         after.entries.insert(key.clone(), entry);
-        self.become_if_sound(after, &key)
+        self.commit_if_valid(after, &key)
     }
 
     fn delete(&mut self, kind: &str, name: &str) -> String {
         let key = (Tenancy::default(), kind.to_owned(), name.to_owned());
         let mut after = self.clone();
         after.entries.remove(&key).unwrap();
-        self.become_if_sound(after, &key)
+        self.commit_if_valid(after, &key)
     }
 
-    fn become_if_sound(&mut self, after: Self, (tenancy, kind, name): &Key) -> String {
+    fn commit_if_valid(&mut self, after: Self, (tenancy, kind, name): &Key) -> String {
         let name = name.as_str().into();
         let checked = check_change(self, &after, tenancy, kind, &name)
             .and_then(|()| check_ingress(self, &after, tenancy, kind, &name));
@@ -88,8 +91,8 @@ impl Shop {
 }
 
 /// Simulates a namespace deletion, which removes its entries without checking references to them.
-fn forget(shop: &mut Shop, namespace: &str) {
-    shop.entries.retain(|(tenancy, ..), _| *tenancy.namespace != *namespace);
+fn delete_namespace(store: &mut TestEntries, namespace: &str) {
+    store.entries.retain(|(tenancy, ..), _| *tenancy.namespace != *namespace);
 }
 
 fn with(mut json: Value, rest: &Value) -> Value {
@@ -103,17 +106,17 @@ fn to(service: &str) -> Value {
 
 #[test]
 fn switching_to_permissive_mtls_requires_mesh_opt_in() {
-    let mut shop = Shop::default();
+    let mut store = TestEntries::default();
     let mode = json!({"MutualTLSMode": "permissive"});
-    let refused = "cannot set MutualTLSMode=permissive because AllowEnablingPermissiveMutualTLS=false in the mesh config entry";
-    assert_eq!(shop.defaults("a", &mode), refused);
+    let error = "cannot set MutualTLSMode=permissive because AllowEnablingPermissiveMutualTLS=false in the mesh config entry";
+    assert_eq!(store.defaults("a", &mode), error);
     let global = with(json!({"Kind": "proxy-defaults", "Name": "global"}), &mode);
-    assert_eq!(shop.put(&global), refused);
-    shop.put(&json!({"Kind": "mesh", "AllowEnablingPermissiveMutualTLS": true}));
-    assert_eq!(shop.defaults("a", &mode), "fine");
-    assert_eq!(shop.delete("mesh", "mesh"), "fine");
-    assert_eq!(shop.defaults("a", &with(mode.clone(), &json!({"Meta": {"x": "y"}}))), "fine");
-    assert_eq!(shop.defaults("b", &mode), refused);
+    assert_eq!(store.put(&global), error);
+    store.put(&json!({"Kind": "mesh", "AllowEnablingPermissiveMutualTLS": true}));
+    assert_eq!(store.defaults("a", &mode), "fine");
+    assert_eq!(store.delete("mesh", "mesh"), "fine");
+    assert_eq!(store.defaults("a", &with(mode.clone(), &json!({"Meta": {"x": "y"}}))), "fine");
+    assert_eq!(store.defaults("b", &mode), error);
 }
 
 #[test]
@@ -121,201 +124,210 @@ fn intentions_reject_missing_jwt_providers() {
     let json = json!({"Kind": "service-intentions", "Name": "a",
         "JWT": {"Providers": [{"Name": "okta"}, {"Name": "auth0"}]},
         "Sources": [{"Name": "b", "Action": "allow"}]});
-    let refused = "2 errors occurred:\n\
+    let error = "2 errors occurred:\n\
         \t* Referenced JWT Provider does not exist. Provider Name: auth0\n\
         \t* Referenced JWT Provider does not exist. Provider Name: okta\n\n";
-    assert_eq!(Shop::default().put(&json), refused);
+    assert_eq!(TestEntries::default().put(&json), error);
 }
 
 #[test]
 fn rejects_circular_redirects() {
-    let mut shop = Shop::default();
-    let circle =
+    let mut store = TestEntries::default();
+    let cycle =
         |ids: &[&str]| format!("detected circular resolver redirect: [{}]", ids.join(" -> "));
     let [a, b, c] = ["a", "b", "c"].map(|name| format!("{name}.default.default.dc1"));
-    assert_eq!(shop.resolver("a", &to("b")), "fine");
-    assert_eq!(shop.resolver("b", &to("a")), circle(&[&b, &a, &b]));
-    assert_eq!(shop.resolver("b", &to("c")), "fine");
-    assert_eq!(shop.resolver("c", &to("a")), circle(&[&c, &a, &b, &c]));
-    assert_eq!(shop.resolver("d", &to("d")), "fine");
+    assert_eq!(store.resolver("a", &to("b")), "fine");
+    assert_eq!(store.resolver("b", &to("a")), cycle(&[&b, &a, &b]));
+    assert_eq!(store.resolver("b", &to("c")), "fine");
+    assert_eq!(store.resolver("c", &to("a")), cycle(&[&c, &a, &b, &c]));
+    assert_eq!(store.resolver("d", &to("d")), "fine");
     let to_peer = json!({"Redirect": {"Service": "b", "Peer": "x"}});
-    assert_eq!(shop.resolver("d", &to_peer), "fine");
-    let away = json!({"Redirect": {"Service": "d", "Datacenter": "dc2"}});
+    assert_eq!(store.resolver("d", &to_peer), "fine");
+    let cross_datacenter = json!({"Redirect": {"Service": "d", "Datacenter": "dc2"}});
     let ids = [&c, "d.default.default.dc2", "b.default.default.external.x", &c];
-    assert_eq!(shop.resolver("c", &away), circle(&ids));
+    assert_eq!(store.resolver("c", &cross_datacenter), cycle(&ids));
 }
 
 #[test]
 fn referenced_subsets_must_exist() {
-    let mut shop = Shop::default();
-    let lacks = |subset: &str| format!("service \"b\" does not have a subset named {subset:?}");
+    let mut store = TestEntries::default();
+    let missing_subset =
+        |subset: &str| format!("service \"b\" does not have a subset named {subset:?}");
     let subset = json!({"Redirect": {"Service": "b", "ServiceSubset": "v1"}});
-    assert_eq!(shop.resolver("a", &subset), lacks("v1"));
-    assert_eq!(shop.resolver("b", &json!({"Subsets": {"v1": {}}})), "fine");
-    assert_eq!(shop.resolver("a", &subset), "fine");
-    assert_eq!(shop.resolver("b", &json!({"Subsets": {"v2": {}}})), lacks("v1"));
-    assert_eq!(shop.delete("service-resolver", "b"), lacks("v1"));
-    let place = json!({"Service": "b", "ServiceSubset": "v9"});
-    assert_eq!(shop.resolver("c", &json!({"Failover": {"*": place}})), lacks("v9"));
-    assert_eq!(shop.resolver("c", &json!({"Failover": {"*": {"Targets": [place]}}})), lacks("v9"));
-    let elsewhere = json!([{"Service": "b", "Peer": "x"}, {"Datacenter": "dc2"}]);
-    assert_eq!(shop.resolver("c", &json!({"Failover": {"*": {"Targets": elsewhere}}})), "fine");
-    assert_eq!(shop.resolver("d", &json!({"Subsets": {"v1": {}}, "DefaultSubset": "v1"})), "fine");
+    assert_eq!(store.resolver("a", &subset), missing_subset("v1"));
+    assert_eq!(store.resolver("b", &json!({"Subsets": {"v1": {}}})), "fine");
+    assert_eq!(store.resolver("a", &subset), "fine");
+    assert_eq!(store.resolver("b", &json!({"Subsets": {"v2": {}}})), missing_subset("v1"));
+    assert_eq!(store.delete("service-resolver", "b"), missing_subset("v1"));
+    let target = json!({"Service": "b", "ServiceSubset": "v9"});
+    assert_eq!(store.resolver("c", &json!({"Failover": {"*": target}})), missing_subset("v9"));
+    assert_eq!(
+        store.resolver("c", &json!({"Failover": {"*": {"Targets": [target]}}})),
+        missing_subset("v9")
+    );
+    let remote_targets = json!([{"Service": "b", "Peer": "x"}, {"Datacenter": "dc2"}]);
+    assert_eq!(
+        store.resolver("c", &json!({"Failover": {"*": {"Targets": remote_targets}}})),
+        "fine"
+    );
+    assert_eq!(store.resolver("d", &json!({"Subsets": {"v1": {}}, "DefaultSubset": "v1"})), "fine");
 }
 
 #[test]
 fn chain_requires_a_consistent_protocol() {
-    let mut shop = Shop::default();
-    let differs = |of: &str, other: &str| {
+    let mut store = TestEntries::default();
+    let mismatch = |of: &str, other: &str| {
         format!(
             "discovery chain \"a\" uses inconsistent protocols; service \"b\" has {of:?} which is not {other:?}"
         )
     };
-    shop.defaults("b", &json!({"Protocol": "http"}));
-    assert_eq!(shop.resolver("a", &to("b")), differs("http", "tcp"));
+    store.defaults("b", &json!({"Protocol": "http"}));
+    assert_eq!(store.resolver("a", &to("b")), mismatch("http", "tcp"));
     let failover = json!({"Failover": {"*": {"Service": "b"}}});
-    assert_eq!(shop.resolver("a", &failover), differs("http", "tcp"));
-    assert_eq!(shop.defaults("a", &json!({"Protocol": "http"})), "fine");
-    assert_eq!(shop.resolver("a", &to("b")), "fine");
-    assert_eq!(shop.defaults("b", &json!({"Protocol": "grpc"})), differs("grpc", "http"));
-    assert_eq!(shop.delete("service-defaults", "b"), differs("tcp", "http"));
-    assert_eq!(shop.global("http"), "fine");
-    assert_eq!(shop.delete("service-defaults", "b"), "fine");
-    assert_eq!(shop.global("grpc"), differs("grpc", "http"));
-    assert_eq!(shop.delete("proxy-defaults", "global"), differs("tcp", "http"));
+    assert_eq!(store.resolver("a", &failover), mismatch("http", "tcp"));
+    assert_eq!(store.defaults("a", &json!({"Protocol": "http"})), "fine");
+    assert_eq!(store.resolver("a", &to("b")), "fine");
+    assert_eq!(store.defaults("b", &json!({"Protocol": "grpc"})), mismatch("grpc", "http"));
+    assert_eq!(store.delete("service-defaults", "b"), mismatch("tcp", "http"));
+    assert_eq!(store.global("http"), "fine");
+    assert_eq!(store.delete("service-defaults", "b"), "fine");
+    assert_eq!(store.global("grpc"), mismatch("grpc", "http"));
+    assert_eq!(store.delete("proxy-defaults", "global"), mismatch("tcp", "http"));
     // Service defaults without a protocol shadow the one in `proxy-defaults`.
-    assert_eq!(shop.defaults("b", &json!({})), differs("tcp", "http"));
+    assert_eq!(store.defaults("b", &json!({})), mismatch("tcp", "http"));
 }
 
 #[test]
 fn external_services_reject_resolver_features() {
-    let mut shop = Shop::default();
-    shop.defaults("a", &json!({"ExternalSNI": "x.example"}));
+    let mut store = TestEntries::default();
+    store.defaults("a", &json!({"ExternalSNI": "x.example"}));
     let external = |what: &str| {
         format!("service \"a\" has an external SNI set; cannot define {what} for external services")
     };
-    assert_eq!(shop.resolver("a", &to("a")), external("redirects"));
-    assert_eq!(shop.resolver("a", &json!({"Subsets": {"v1": {}}})), external("subsets"));
+    assert_eq!(store.resolver("a", &to("a")), external("redirects"));
+    assert_eq!(store.resolver("a", &json!({"Subsets": {"v1": {}}})), external("subsets"));
     let failover = json!({"Failover": {"*": {"Service": "b"}}});
-    assert_eq!(shop.resolver("a", &failover), external("failover"));
-    assert_eq!(shop.resolver("a", &to("b")), "fine");
+    assert_eq!(store.resolver("a", &failover), external("failover"));
+    assert_eq!(store.resolver("a", &to("b")), "fine");
 }
 
 #[test]
 fn l7_permissions_require_http_protocol() {
-    let mut shop = Shop::default();
+    let mut store = TestEntries::default();
     let permission = json!({"Action": "allow", "HTTP": {"PathPrefix": "/"}});
     let intentions = json!({"Kind": "service-intentions", "Name": "a",
         "Sources": [{"Name": "b", "Permissions": [permission]}]});
-    let refused =
+    let error =
         r#"service "a" has protocol "tcp", which is incompatible with L7 intentions permissions"#;
-    assert_eq!(shop.put(&intentions), refused);
-    assert_eq!(shop.defaults("a", &json!({"Protocol": "http"})), "fine");
-    assert_eq!(shop.put(&intentions), "fine");
-    assert_eq!(shop.defaults("a", &json!({"Protocol": "tcp"})), refused);
-    assert_eq!(shop.delete("service-defaults", "a"), refused);
-    assert_eq!(shop.delete("service-intentions", "a"), "fine");
-    assert_eq!(shop.delete("service-defaults", "a"), "fine");
+    assert_eq!(store.put(&intentions), error);
+    assert_eq!(store.defaults("a", &json!({"Protocol": "http"})), "fine");
+    assert_eq!(store.put(&intentions), "fine");
+    assert_eq!(store.defaults("a", &json!({"Protocol": "tcp"})), error);
+    assert_eq!(store.delete("service-defaults", "a"), error);
+    assert_eq!(store.delete("service-intentions", "a"), "fine");
+    assert_eq!(store.delete("service-defaults", "a"), "fine");
 }
 
 #[test]
 fn exported_services_must_resolve_locally() {
-    let mut shop = Shop::default();
+    let mut store = TestEntries::default();
     let contains = |what: &str| format!("peer exported service \"a\" contains {what}");
-    shop.resolver("a", &json!({"Redirect": {"Datacenter": "dc2"}}));
-    assert_eq!(shop.export(&["a"]), contains("cross-datacenter resolver redirect"));
-    shop.resolver("a", &json!({"Redirect": {"Service": "b", "Peer": "y"}}));
-    assert_eq!(shop.export(&["*"]), contains("cross-peer resolver redirect"));
+    store.resolver("a", &json!({"Redirect": {"Datacenter": "dc2"}}));
+    assert_eq!(store.export(&["a"]), contains("cross-datacenter resolver redirect"));
+    store.resolver("a", &json!({"Redirect": {"Service": "b", "Peer": "y"}}));
+    assert_eq!(store.export(&["*"]), contains("cross-peer resolver redirect"));
     let all = json!({"Name": "*", "Namespace": "*", "Consumers": [{"Peer": "x"}]});
     let all = json!({"Kind": "exported-services", "Name": "default", "Services": [all]});
-    assert_eq!(shop.put(&all), contains("cross-peer resolver redirect"));
-    shop.resolver("a", &json!({"Failover": {"*": {"Datacenters": ["dc2"]}}}));
-    assert_eq!(shop.export(&["a"]), contains("cross-datacenter failover"));
-    assert_eq!(shop.delete("service-resolver", "a"), "fine");
-    assert_eq!(shop.export(&["a", "d"]), "fine");
-    let far = json!({"Failover": {"*": {"Targets": [{"Datacenter": "dc2"}]}}});
-    assert_eq!(shop.resolver("a", &far), contains("cross-datacenter failover"));
+    assert_eq!(store.put(&all), contains("cross-peer resolver redirect"));
+    store.resolver("a", &json!({"Failover": {"*": {"Datacenters": ["dc2"]}}}));
+    assert_eq!(store.export(&["a"]), contains("cross-datacenter failover"));
+    assert_eq!(store.delete("service-resolver", "a"), "fine");
+    assert_eq!(store.export(&["a", "d"]), "fine");
+    let cross_datacenter = json!({"Failover": {"*": {"Targets": [{"Datacenter": "dc2"}]}}});
+    assert_eq!(store.resolver("a", &cross_datacenter), contains("cross-datacenter failover"));
 }
 
 #[test]
 fn exported_tcp_service_cannot_change_identity() {
-    let mut shop = Shop::default();
-    shop.export(&["a"]);
-    let refused = |target: &str| {
+    let mut store = TestEntries::default();
+    store.export(&["a"]);
+    let error = |target: &str| {
         format!(
             "peer exported service \"a\" uses protocol=\"tcp\" and cannot introduce new discovery chain targets like {target:?}"
         )
     };
-    assert_eq!(shop.resolver("a", &to("b")), refused("b.default.default.dc1"));
-    assert_eq!(shop.resolver("b", &json!({"Subsets": {"v1": {}}})), "fine");
+    assert_eq!(store.resolver("a", &to("b")), error("b.default.default.dc1"));
+    assert_eq!(store.resolver("b", &json!({"Subsets": {"v1": {}}})), "fine");
     let subset = json!({"Service": "b", "ServiceSubset": "v1"});
     let redirect = json!({"Redirect": subset});
-    assert_eq!(shop.resolver("a", &redirect), refused("v1.b.default.default.dc1"));
-    assert_eq!(shop.resolver("a", &json!({"Failover": {"*": subset}})), "fine");
-    assert_eq!(shop.global("http"), "fine");
-    assert_eq!(shop.resolver("a", &redirect), "fine");
+    assert_eq!(store.resolver("a", &redirect), error("v1.b.default.default.dc1"));
+    assert_eq!(store.resolver("a", &json!({"Failover": {"*": subset}})), "fine");
+    assert_eq!(store.global("http"), "fine");
+    assert_eq!(store.resolver("a", &redirect), "fine");
     assert_eq!(
-        shop.resolver("b", &json!({"Redirect": {"Datacenter": "dc3"}})),
+        store.resolver("b", &json!({"Redirect": {"Datacenter": "dc3"}})),
         "service \"b\" does not have a subset named \"v1\""
     );
-    assert_eq!(shop.delete("proxy-defaults", "global"), "fine");
+    assert_eq!(store.delete("proxy-defaults", "global"), "fine");
 }
 
 #[test]
 fn chains_distinguish_namespaces_and_partitions() {
-    let mut shop = Shop::default();
-    let there = json!({"Redirect": {"Service": "a", "Namespace": "team", "Partition": "p2"}});
-    assert_eq!(shop.resolver("a", &there), "fine");
+    let mut store = TestEntries::default();
+    let redirect = json!({"Redirect": {"Service": "a", "Namespace": "team", "Partition": "p2"}});
+    assert_eq!(store.resolver("a", &redirect), "fine");
     let back = json!({"Namespace": "team", "Partition": "p2",
         "Redirect": {"Service": "a", "Namespace": "default", "Partition": "default"}});
     assert_eq!(
-        shop.resolver("a", &back),
+        store.resolver("a", &back),
         "detected circular resolver redirect: [a.team.p2.dc1 -> a.default.default.dc1 -> a.team.p2.dc1]"
     );
     let http = json!({"Namespace": "team", "Partition": "p2", "Protocol": "http"});
     assert_eq!(
-        shop.defaults("a", &http),
+        store.defaults("a", &http),
         r#"discovery chain "a" uses inconsistent protocols; service "p2/team/a" has "http" which is not "tcp""#
     );
     assert_eq!(
-        shop.export(&["a"]),
+        store.export(&["a"]),
         "peer exported service \"a\" contains cross-partition resolver redirect"
     );
 }
 
 /// Builds a broken chain: the HTTP service `a` redirects to a subset of `team/b`, and then `team`
 /// is deleted.
-fn broken() -> Shop {
-    let mut shop = Shop::default();
+fn broken() -> TestEntries {
+    let mut store = TestEntries::default();
     let team = json!({"Namespace": "team", "Protocol": "http"});
-    assert_eq!(shop.defaults("b", &team), "fine");
-    assert_eq!(shop.resolver("b", &json!({"Namespace": "team", "Subsets": {"v1": {}}})), "fine");
-    assert_eq!(shop.defaults("a", &json!({"Protocol": "http"})), "fine");
-    let there = json!({"Redirect": {"Service": "b", "Namespace": "team", "ServiceSubset": "v1"}});
-    assert_eq!(shop.resolver("a", &there), "fine");
-    forget(&mut shop, "team");
-    shop
+    assert_eq!(store.defaults("b", &team), "fine");
+    assert_eq!(store.resolver("b", &json!({"Namespace": "team", "Subsets": {"v1": {}}})), "fine");
+    assert_eq!(store.defaults("a", &json!({"Protocol": "http"})), "fine");
+    let redirect =
+        json!({"Redirect": {"Service": "b", "Namespace": "team", "ServiceSubset": "v1"}});
+    assert_eq!(store.resolver("a", &redirect), "fine");
+    delete_namespace(&mut store, "team");
+    store
 }
 
 #[test]
 fn chain_broken_by_namespace_deletion_does_not_block_writes() {
-    let mut shop = broken();
-    assert_eq!(shop.put(&json!({"Kind": "proxy-defaults", "Name": "global"})), "fine");
-    assert_eq!(shop.delete("proxy-defaults", "global"), "fine");
-    assert_eq!(shop.defaults("c", &json!({"Protocol": "http"})), "fine");
-    let there = json!({"Redirect": {"Service": "b", "Namespace": "team", "ServiceSubset": "v1"}});
-    assert_eq!(shop.resolver("a", &with(there, &json!({"Meta": {"k": "v"}}))), "fine");
+    let mut store = broken();
+    assert_eq!(store.put(&json!({"Kind": "proxy-defaults", "Name": "global"})), "fine");
+    assert_eq!(store.delete("proxy-defaults", "global"), "fine");
+    assert_eq!(store.defaults("c", &json!({"Protocol": "http"})), "fine");
+    let redirect =
+        json!({"Redirect": {"Service": "b", "Namespace": "team", "ServiceSubset": "v1"}});
+    assert_eq!(store.resolver("a", &with(redirect, &json!({"Meta": {"k": "v"}}))), "fine");
     assert_eq!(
-        shop.resolver("d", &to("a")),
+        store.resolver("d", &to("a")),
         "discovery chain \"d\" uses inconsistent protocols; service \"a\" has \"http\" which is not \"tcp\"",
         "a new chain must be valid"
     );
     // The repair works in either order, although the chain is still broken after the first write.
     let subset = json!({"Namespace": "team", "Subsets": {"v1": {}}});
     let protocol = json!({"Namespace": "team", "Protocol": "http"});
-    let mut other = shop.clone();
-    assert_eq!(shop.resolver("b", &subset), "fine");
-    assert_eq!(shop.defaults("b", &protocol), "fine");
+    let mut other = store.clone();
+    assert_eq!(store.resolver("b", &subset), "fine");
+    assert_eq!(store.defaults("b", &protocol), "fine");
     assert_eq!(other.defaults("b", &protocol), "fine");
     assert_eq!(other.resolver("b", &subset), "fine");
     assert_eq!(
@@ -327,133 +339,134 @@ fn chain_broken_by_namespace_deletion_does_not_block_writes() {
 
 #[test]
 fn rejects_new_error_in_already_broken_chain() {
-    let mut shop = broken();
+    let mut store = broken();
     assert_eq!(
-        shop.resolver("a", &to("z")),
+        store.resolver("a", &to("z")),
         "discovery chain \"a\" uses inconsistent protocols; service \"z\" has \"tcp\" which is not \"http\""
     );
-    assert_eq!(shop.resolver("a", &json!({})), "fine");
+    assert_eq!(store.resolver("a", &json!({})), "fine");
 }
 
 #[test]
 fn broken_exported_chain_can_be_fixed_or_deleted() {
-    let mut shop = Shop::default();
+    let mut store = TestEntries::default();
     let subset = json!({"Namespace": "team", "Subsets": {"v1": {}}});
-    shop.resolver("b", &subset);
-    let there = json!({"Redirect": {"Service": "b", "Namespace": "team", "ServiceSubset": "v1"}});
-    assert_eq!(shop.resolver("a", &there), "fine");
-    assert_eq!(shop.export(&["a"]), "fine");
-    forget(&mut shop, "team");
-    assert_eq!(shop.clone().delete("service-resolver", "a"), "fine");
-    assert_eq!(shop.clone().resolver("b", &subset), "fine");
-    assert_eq!(shop.put(&json!({"Kind": "proxy-defaults", "Name": "global"})), "fine");
-    let far = json!({"Redirect": {"Datacenter": "dc2"}});
+    store.resolver("b", &subset);
+    let redirect =
+        json!({"Redirect": {"Service": "b", "Namespace": "team", "ServiceSubset": "v1"}});
+    assert_eq!(store.resolver("a", &redirect), "fine");
+    assert_eq!(store.export(&["a"]), "fine");
+    delete_namespace(&mut store, "team");
+    assert_eq!(store.clone().delete("service-resolver", "a"), "fine");
+    assert_eq!(store.clone().resolver("b", &subset), "fine");
+    assert_eq!(store.put(&json!({"Kind": "proxy-defaults", "Name": "global"})), "fine");
+    let cross_datacenter = json!({"Redirect": {"Datacenter": "dc2"}});
     assert_eq!(
-        shop.resolver("a", &far),
+        store.resolver("a", &cross_datacenter),
         "peer exported service \"a\" contains cross-datacenter resolver redirect"
     );
 }
 
 #[test]
 fn existing_l7_protocol_violation_does_not_block_writes() {
-    let mut shop = Shop::default();
+    let mut store = TestEntries::default();
     let permission = json!({"Action": "allow", "HTTP": {"PathPrefix": "/"}});
     let intentions = |action: &str| {
         json!({"Kind": "service-intentions", "Name": "b", "Namespace": "team",
             "Sources": [{"Name": "x", "Permissions": [permission]}, {"Name": "y", "Action": action}]})
     };
-    shop.defaults("b", &json!({"Namespace": "team", "Protocol": "http"}));
-    assert_eq!(shop.put(&intentions("allow")), "fine");
+    store.defaults("b", &json!({"Namespace": "team", "Protocol": "http"}));
+    assert_eq!(store.put(&intentions("allow")), "fine");
     // Simulate a partially deleted namespace.
-    shop.entries.retain(|(_, kind, _), _| kind == "service-intentions");
-    assert_eq!(shop.defaults("c", &json!({"Protocol": "http"})), "fine");
-    assert_eq!(shop.put(&intentions("deny")), "fine");
-    assert_eq!(shop.global("http2"), "fine", "http2 is compatible with L7 permissions");
-    let refused = "service \"default/team/b\" has protocol \"tcp\", which is incompatible with L7 intentions permissions";
-    assert_eq!(shop.delete("proxy-defaults", "global"), refused);
+    store.entries.retain(|(_, kind, _), _| kind == "service-intentions");
+    assert_eq!(store.defaults("c", &json!({"Protocol": "http"})), "fine");
+    assert_eq!(store.put(&intentions("deny")), "fine");
+    assert_eq!(store.global("http2"), "fine", "http2 is compatible with L7 permissions");
+    let error = "service \"default/team/b\" has protocol \"tcp\", which is incompatible with L7 intentions permissions";
+    assert_eq!(store.delete("proxy-defaults", "global"), error);
 }
 
 /// Returns the number of entries that `write` reads, given `count` unrelated intentions and
 /// exports.
-fn seen_beside(count: usize, write: impl FnOnce(&mut Shop) -> String) -> usize {
-    let mut shop = Shop::default();
+fn count_reads(count: usize, write: impl FnOnce(&mut TestEntries) -> String) -> usize {
+    let mut store = TestEntries::default();
     let names: Vec<String> = (0..count).map(|number| format!("other-{number}")).collect();
     for name in &names {
         let sources = json!([{"Name": "web", "Action": "allow"}]);
         let intention = json!({"Kind": "service-intentions", "Name": name, "Sources": sources});
-        assert_eq!(shop.put(&intention), "fine");
+        assert_eq!(store.put(&intention), "fine");
     }
-    assert_eq!(shop.export(&names.iter().map(String::as_str).collect::<Vec<_>>()), "fine");
-    shop.seen.set(0);
-    assert_eq!(write(&mut shop), "fine");
-    shop.seen.get()
+    assert_eq!(store.export(&names.iter().map(String::as_str).collect::<Vec<_>>()), "fine");
+    store.reads.set(0);
+    assert_eq!(write(&mut store), "fine");
+    store.reads.get()
 }
 
 #[test]
 fn validation_cost_is_independent_of_unrelated_entries() {
-    let intention = |shop: &mut Shop| {
+    let intention = |store: &mut TestEntries| {
         let sources = json!([{"Name": "web", "Action": "deny"}]);
-        shop.put(&json!({"Kind": "service-intentions", "Name": "db", "Sources": sources}))
+        store.put(&json!({"Kind": "service-intentions", "Name": "db", "Sources": sources}))
     };
-    let defaults = |shop: &mut Shop| shop.defaults("db", &json!({"Protocol": "http"}));
-    assert_eq!(seen_beside(3, intention), seen_beside(300, intention));
-    assert_eq!(seen_beside(3, defaults), seen_beside(300, defaults));
+    let defaults = |store: &mut TestEntries| store.defaults("db", &json!({"Protocol": "http"}));
+    assert_eq!(count_reads(3, intention), count_reads(300, intention));
+    assert_eq!(count_reads(3, defaults), count_reads(300, defaults));
 }
 
 #[test]
 fn protocol_change_is_validated_against_referring_chains() {
-    let mut shop = Shop::default();
+    let mut store = TestEntries::default();
     for name in ["a", "b", "c"] {
-        assert_eq!(shop.defaults(name, &json!({"Protocol": "http"})), "fine");
+        assert_eq!(store.defaults(name, &json!({"Protocol": "http"})), "fine");
     }
     for (name, to) in [("b", "c"), ("a", "b")] {
-        assert_eq!(shop.resolver(name, &json!({"Redirect": {"Service": to}})), "fine");
+        assert_eq!(store.resolver(name, &json!({"Redirect": {"Service": to}})), "fine");
     }
     let permissions = json!([{"Action": "allow", "HTTP": {"PathExact": "/"}}]);
     let sources = json!([{"Name": "web", "Permissions": permissions}]);
     let intention = json!({"Kind": "service-intentions", "Name": "a", "Sources": sources});
-    assert_eq!(shop.put(&intention), "fine");
-    let refused = shop.defaults("c", &json!({"Protocol": "tcp"}));
-    assert!(refused.contains("inconsistent protocols"), "{refused}");
+    assert_eq!(store.put(&intention), "fine");
+    let error = store.defaults("c", &json!({"Protocol": "tcp"}));
+    assert!(error.contains("inconsistent protocols"), "{error}");
 }
 
 #[test]
 fn routers_and_splitters_require_http_targets() {
-    let mut shop = Shop::default();
+    let mut store = TestEntries::default();
     let split = |name: &str, to: &str| json!({"Kind": "service-splitter", "Name": name, "Splits": [{"Weight": 60}, {"Weight": 40, "Service": to}]});
     let route = json!({"Kind": "service-router", "Name": "web", "Routes": [{"Destination": {"Service": "admin", "ServiceSubset": "v1"}}]});
     let tcp = "discovery chain \"web\" uses a protocol \"tcp\" that does not permit advanced routing or splitting behavior";
-    assert_eq!(shop.put(&split("web", "canary")), tcp);
+    assert_eq!(store.put(&split("web", "canary")), tcp);
     let http = json!({"Protocol": "http"});
-    assert_eq!(shop.defaults("web", &http), "fine");
-    let mixed = shop.put(&split("web", "canary"));
+    assert_eq!(store.defaults("web", &http), "fine");
+    let mixed = store.put(&split("web", "canary"));
     assert!(mixed.starts_with("discovery chain \"web\" uses inconsistent protocols;"), "{mixed}");
-    assert_eq!(shop.defaults("canary", &http), "fine");
-    assert_eq!(shop.put(&split("web", "canary")), "fine");
-    let circle = shop.put(&split("canary", "web"));
-    assert!(circle.starts_with("detected circular reference: [splitter:"), "{circle}");
-    let broken = shop.defaults("canary", &json!({"Protocol": "tcp"}));
+    assert_eq!(store.defaults("canary", &http), "fine");
+    assert_eq!(store.put(&split("web", "canary")), "fine");
+    let cycle = store.put(&split("canary", "web"));
+    assert!(cycle.starts_with("detected circular reference: [splitter:"), "{cycle}");
+    let broken = store.defaults("canary", &json!({"Protocol": "tcp"}));
     assert!(broken.starts_with("discovery chain \"web\" uses inconsistent protocols;"), "{broken}");
-    assert_eq!(shop.defaults("admin", &http), "fine");
-    assert_eq!(shop.put(&route), "service \"admin\" does not have a subset named \"v1\"");
-    assert_eq!(shop.resolver("admin", &json!({"Subsets": {"v1": {}}})), "fine");
-    assert_eq!(shop.put(&route), "fine");
-    assert_eq!(shop.delete("service-splitter", "web"), "fine");
+    assert_eq!(store.defaults("admin", &http), "fine");
+    assert_eq!(store.put(&route), "service \"admin\" does not have a subset named \"v1\"");
+    assert_eq!(store.resolver("admin", &json!({"Subsets": {"v1": {}}})), "fine");
+    assert_eq!(store.put(&route), "fine");
+    assert_eq!(store.delete("service-splitter", "web"), "fine");
 }
 
 #[test]
 fn ingress_gateway_checks_protocols_and_name_clashes() {
-    let mut shop = Shop::default();
+    let mut store = TestEntries::default();
     let ingress = json!({"Kind": "ingress-gateway", "Name": "edge", "Listeners": [
         {"Port": 80, "Protocol": "http", "Services": [{"Name": "web"}, {"Name": "*"}]}]});
     assert_eq!(
-        shop.put(&ingress),
+        store.put(&ingress),
         "service \"web\" has protocol \"tcp\", which does not match defined listener protocol \"http\""
     );
-    assert_eq!(shop.defaults("web", &json!({"Protocol": "http"})), "fine");
-    assert_eq!(shop.put(&ingress), "fine");
+    assert_eq!(store.defaults("web", &json!({"Protocol": "http"})), "fine");
+    assert_eq!(store.put(&ingress), "fine");
     assert_eq!(
-        shop.put(&json!({"Kind": "terminating-gateway", "Name": "edge"})),
+        store.put(&json!({"Kind": "terminating-gateway", "Name": "edge"})),
         "cannot create a \"terminating-gateway\" config entry with name \"edge\", a \"ingress-gateway\" config entry \
          with that name already exists"
     );
@@ -461,16 +474,16 @@ fn ingress_gateway_checks_protocols_and_name_clashes() {
 
 #[test]
 fn cannot_delete_referenced_jwt_provider() {
-    let mut shop = Shop::default();
+    let mut store = TestEntries::default();
     let issuer = json!({"Kind": "jwt-provider", "Name": "okta", "JSONWebKeySet": {"Local": {"Filename": "/x"}}});
     let intention = json!({"Kind": "service-intentions", "Name": "api", "JWT": {"Providers": [{"Name": "okta"}]},
         "Sources": [{"Name": "web", "Action": "allow"}]});
-    assert_eq!(shop.put(&issuer), "fine");
-    assert_eq!(shop.put(&intention), "fine");
+    assert_eq!(store.put(&issuer), "fine");
+    assert_eq!(store.put(&intention), "fine");
     assert_eq!(
-        shop.delete("jwt-provider", "okta"),
+        store.delete("jwt-provider", "okta"),
         "cannot delete jwt provider config entry referenced by an intention. Provider name: okta, intention name: api"
     );
-    assert_eq!(shop.delete("service-intentions", "api"), "fine");
-    assert_eq!(shop.delete("jwt-provider", "okta"), "fine");
+    assert_eq!(store.delete("service-intentions", "api"), "fine");
+    assert_eq!(store.delete("jwt-provider", "okta"), "fine");
 }

@@ -6,15 +6,15 @@ use std::collections::BTreeMap;
 use super::{
     Chain, ChainRequest, Overrides, ServiceId,
     graph::{ChainNode, ChainRoute, ChainSplit, ChainTarget},
-    reach::{Resolvers, reached},
-    splitters::{flatten, in_order, retain_used},
+    reach::{Resolvers, reachable_resolvers},
+    splitters::{flatten, retain_used, topological_order},
     step::Step,
 };
 use crate::{
     Str,
     config_entry::{
         ChainBudget, Entries, HttpRouteMatch, InvalidEntry, RouteDestination, RouteMatch,
-        ServiceResolver, ServiceRoute, ServiceRouter, ServiceSplitter, is_http_like, refuse,
+        ServiceResolver, ServiceRoute, ServiceRouter, ServiceSplitter, is_http_like, reject,
     },
 };
 
@@ -30,20 +30,20 @@ pub(super) fn compile(
 ) -> Result<Chain, InvalidEntry> {
     let budget = entries.chain_budget();
     budget.map_or(Ok(()), ChainBudget::check)?;
-    let asked = &*request.overrides.protocol;
-    let none = ServiceResolver::default();
+    let override_protocol = &*request.overrides.protocol;
+    let default_resolver = ServiceResolver::default();
     let mut compiler = Compiler {
         entries,
         request,
         trust_domain,
-        resolvers: reached(entries, &request.service),
-        none: &none,
-        is_routed: asked.is_empty() || is_http_like(asked),
+        resolvers: reachable_resolvers(entries, &request.service),
+        default_resolver: &default_resolver,
+        is_routed: override_protocol.is_empty() || is_http_like(override_protocol),
         protocol: None,
         effective: Overrides::default(),
         detours: 0,
         splitters: Vec::new(),
-        behind: BTreeMap::new(),
+        step_nodes: BTreeMap::new(),
         nodes: BTreeMap::new(),
         targets: BTreeMap::new(),
     };
@@ -64,7 +64,7 @@ pub(super) struct Compiler<'e, E> {
     /// peer's service.
     pub(super) resolvers: Resolvers<'e>,
     /// Used for services without a resolver.
-    pub(super) none: &'e ServiceResolver,
+    pub(super) default_resolver: &'e ServiceResolver,
     /// `false` if a non-HTTP protocol override disables routers and splitters.
     is_routed: bool,
     /// Protocol of the services visited so far.
@@ -75,7 +75,7 @@ pub(super) struct Compiler<'e, E> {
     pub(super) detours: usize,
     splitters: Vec<&'e ServiceSplitter>,
     /// Key of the node that each step leads to.
-    behind: BTreeMap<Step, Str>,
+    step_nodes: BTreeMap<Step, Str>,
     pub(super) nodes: BTreeMap<Str, ChainNode>,
     pub(super) targets: BTreeMap<Str, ChainTarget>,
 }
@@ -83,23 +83,26 @@ pub(super) struct Compiler<'e, E> {
 impl<E: Entries> Compiler<'_, E> {
     /// Builds all nodes and returns the key of the start node.
     fn start(&mut self) -> Result<Str, InvalidEntry> {
-        let own = &self.request.service;
-        let whole = Step::to(own.clone());
-        let router = self.entries.one::<ServiceRouter>(&own.tenancy, &own.name);
-        let Some(router) = self.counting(router) else {
-            self.walk(vec![whole.clone()])?;
-            return Ok(self.key_behind(&whole));
+        let service = &self.request.service;
+        let catch_all = Step::to(service.clone());
+        let router = self.entries.entry_as::<ServiceRouter>(&service.tenancy, &service.name);
+        let Some(router) = self.if_routed(router) else {
+            self.walk(vec![catch_all.clone()])?;
+            return Ok(self.node_key(&catch_all));
         };
-        self.record_protocol(own)?;
-        let routes = router.routes.iter().map(|route| Step::of_route(router, route));
-        self.walk(routes.chain([whole.clone()]).collect())?;
+        self.record_protocol(service)?;
+        let routes = router.routes.iter().map(|route| Step::from_route(router, route));
+        self.walk(routes.chain([catch_all.clone()]).collect())?;
         let route = |route: &ServiceRoute| ChainRoute {
-            next_node: self.key_behind(&Step::of_route(router, route)),
+            next_node: self.node_key(&Step::from_route(router, route)),
             definition: route.clone(),
         };
         let mut routes: Vec<ChainRoute> = router.routes.iter().map(route).collect();
-        routes.push(ChainRoute { definition: route_to(own), next_node: self.key_behind(&whole) });
-        let name = dotted(own);
+        routes.push(ChainRoute {
+            definition: catch_all_route(service),
+            next_node: self.node_key(&catch_all),
+        });
+        let name = dotted(service);
         let key = Str::from(format!("router:{name}"));
         self.nodes.insert(key.clone(), ChainNode::Router { name, routes });
         Ok(key)
@@ -107,7 +110,7 @@ impl<E: Entries> Compiler<'_, E> {
 
     /// Drops a router or splitter if the protocol override disables it, and records that the
     /// override had an effect.
-    fn counting<T>(&mut self, entry: Option<T>) -> Option<T> {
+    fn if_routed<T>(&mut self, entry: Option<T>) -> Option<T> {
         if entry.is_some() && !self.is_routed {
             self.effective.protocol = self.request.overrides.protocol.clone();
         }
@@ -115,27 +118,27 @@ impl<E: Entries> Compiler<'_, E> {
     }
 
     /// Follows `pending` and all steps reachable from it, building their nodes.
-    fn walk(&mut self, mut left: Vec<Step>) -> Result<(), InvalidEntry> {
-        left.reverse();
-        while let Some(step) = left.pop() {
-            if self.behind.contains_key(&step) {
+    fn walk(&mut self, mut pending: Vec<Step>) -> Result<(), InvalidEntry> {
+        pending.reverse();
+        while let Some(step) = pending.pop() {
+            if self.step_nodes.contains_key(&step) {
                 continue;
             }
             let ServiceId { tenancy, name } = &step.service;
             let splitter = match step.is_split {
-                true => self.entries.one::<ServiceSplitter>(tenancy, name),
+                true => self.entries.entry_as::<ServiceSplitter>(tenancy, name),
                 false => None,
             };
-            let key = match self.counting(splitter) {
+            let key = match self.if_routed(splitter) {
                 None => self.resolver_node(&step)?,
                 Some(splitter) => {
                     let splits = splitter.splits.iter().rev();
-                    left.extend(splits.map(|split| Step::of_split(splitter, split)));
+                    pending.extend(splits.map(|split| Step::from_split(splitter, split)));
                     self.splitters.push(splitter);
                     splitter_key(splitter)
                 }
             };
-            self.behind.insert(step, key);
+            self.step_nodes.insert(step, key);
         }
         for splitter in std::mem::take(&mut self.splitters) {
             let node = self.splitter_node(splitter);
@@ -144,14 +147,14 @@ impl<E: Entries> Compiler<'_, E> {
         Ok(())
     }
 
-    fn key_behind(&self, step: &Step) -> Str {
-        self.behind.get(step).cloned().unwrap_or_default()
+    fn node_key(&self, step: &Step) -> Str {
+        self.step_nodes.get(step).cloned().unwrap_or_default()
     }
 
     fn splitter_node(&self, splitter: &ServiceSplitter) -> ChainNode {
         let splits = splitter.splits.iter().map(|split| ChainSplit {
             weight: split.weight,
-            next_node: self.key_behind(&Step::of_split(splitter, split)),
+            next_node: self.node_key(&Step::from_split(splitter, split)),
             definition: split.clone(),
         });
         let splits: Vec<ChainSplit> = splits.collect();
@@ -163,36 +166,37 @@ impl<E: Entries> Compiler<'_, E> {
                 }
                 _ => None,
             });
-        let name = dotted(&ServiceId::beside(&splitter.tenancy, &splitter.name));
+        let name = dotted(&ServiceId::in_tenancy(&splitter.tenancy, &splitter.name));
         ChainNode::Splitter { name, splits, load_balancer }
     }
 
     /// Completes the chain. `splits` is set to the number of nested splits created, even on error.
     fn finish(mut self, start_node: Str, splits: &mut usize) -> Result<Chain, InvalidEntry> {
         let ServiceId { tenancy, name } = &self.request.service;
-        let tells_apart = |node: &ChainNode| !matches!(node, ChainNode::Resolver { .. });
-        let is_advanced = self.nodes.values().any(tells_apart);
+        let is_l7 = |node: &ChainNode| !matches!(node, ChainNode::Resolver { .. });
+        let is_advanced = self.nodes.values().any(is_l7);
         if is_advanced {
-            let order = in_order(&self.nodes, &start_node)?;
+            let order = topological_order(&self.nodes, &start_node)?;
             flatten(&mut self.nodes, &order, splits)?;
             retain_used(&mut self.nodes, &start_node);
         }
         let mut protocol = self.protocol.unwrap_or_default();
         if is_advanced && !is_http_like(&protocol) {
-            return refuse(format!(
+            return reject(format!(
                 "discovery chain {:?} uses a protocol {protocol:?} that does not permit advanced routing or splitting behavior",
                 &**name,
             ));
         }
-        let asked = &self.request.overrides.protocol;
-        if !asked.is_empty() && **asked != *protocol {
-            protocol = asked.to_string();
-            self.effective.protocol = asked.clone();
+        let override_protocol = &self.request.overrides.protocol;
+        if !override_protocol.is_empty() && **override_protocol != *protocol {
+            protocol = override_protocol.to_string();
+            self.effective.protocol = override_protocol.clone();
         }
         let defaults = self.entries.service_defaults(tenancy, name);
         let global = self.entries.proxy_defaults(&tenancy.partition);
         let extensions = global.into_iter().flat_map(|global| &global.envoy_extensions);
-        let own = defaults.into_iter().flat_map(|defaults| &defaults.envoy_extensions);
+        let service_extensions =
+            defaults.into_iter().flat_map(|defaults| &defaults.envoy_extensions);
         let mut chain = Chain {
             service_name: name.clone(),
             namespace: tenancy.namespace.clone(),
@@ -201,7 +205,7 @@ impl<E: Entries> Compiler<'_, E> {
             customization_hash: self.effective.hash(),
             protocol: protocol.into(),
             service_meta: defaults.map(|defaults| defaults.meta.clone()).unwrap_or_default(),
-            envoy_extensions: extensions.chain(own).cloned().collect(),
+            envoy_extensions: extensions.chain(service_extensions).cloned().collect(),
             start_node,
             nodes: self.nodes,
             targets: self.targets,
@@ -209,12 +213,12 @@ impl<E: Entries> Compiler<'_, E> {
         };
         // A redirect to another service is not a default chain, even if that service has no
         // resolver.
-        let is_own = |target: &ChainTarget| {
+        let is_requested = |target: &ChainTarget| {
             (&target.service, &target.namespace, &target.partition)
                 == (name, &tenancy.namespace, &tenancy.partition)
         };
         chain.is_default = chain.resolver().is_some_and(|resolver| {
-            resolver.is_default && chain.targets.get(&resolver.target).is_some_and(is_own)
+            resolver.is_default && chain.targets.get(&resolver.target).is_some_and(is_requested)
         });
         Ok(chain)
     }
@@ -226,12 +230,12 @@ fn dotted(ServiceId { tenancy, name }: &ServiceId) -> Str {
 }
 
 fn splitter_key(splitter: &ServiceSplitter) -> Str {
-    let name = dotted(&ServiceId::beside(&splitter.tenancy, &splitter.name));
+    let name = dotted(&ServiceId::in_tenancy(&splitter.tenancy, &splitter.name));
     format!("splitter:{name}").into()
 }
 
 /// Builds the catch-all route to the service itself.
-fn route_to(ServiceId { tenancy, name }: &ServiceId) -> ServiceRoute {
+fn catch_all_route(ServiceId { tenancy, name }: &ServiceId) -> ServiceRoute {
     let http = HttpRouteMatch { path_prefix: "/".into(), ..HttpRouteMatch::default() };
     ServiceRoute {
         matching: Some(RouteMatch { http: Some(http) }),

@@ -190,11 +190,11 @@ impl Chain {
     }
 
     /// Returns the primary target of a resolver-only chain, unless it is also a failover target.
-    pub(crate) fn own_target(&self) -> Option<&ChainTarget> {
+    pub(crate) fn primary_target(&self) -> Option<&ChainTarget> {
         let resolver = self.resolver()?;
-        let others = resolver.failover.iter().flat_map(|failover| &failover.targets);
-        let is_other = others.into_iter().any(|id| *id == resolver.target);
-        if is_other { None } else { self.targets.get(&resolver.target) }
+        let failover_ids = resolver.failover.iter().flat_map(|failover| &failover.targets);
+        let is_failover = failover_ids.into_iter().any(|id| *id == resolver.target);
+        if is_failover { None } else { self.targets.get(&resolver.target) }
     }
 }
 

@@ -6,7 +6,7 @@ use syntax::{decoder::Fields, duration::GoDuration};
 use crate::{
     Str,
     shape::is_zero,
-    struct_hash::{Struct, number, text},
+    struct_hash::{StructHash, number, text},
 };
 
 /// Overrides that apply to a whole chain. Empty or zero fields keep the configured values.
@@ -46,8 +46,9 @@ impl Overrides {
         if is_zero(self) {
             return String::new();
         }
-        let gateway = Struct::named("MeshGatewayConfig").field("Mode", text(&self.mesh_gateway));
-        let hash = Struct::named("")
+        let gateway =
+            StructHash::named("MeshGatewayConfig").field("Mode", text(&self.mesh_gateway));
+        let hash = StructHash::named("")
             .field("OverrideMeshGateway", gateway.hash)
             .field("OverrideProtocol", text(&self.protocol))
             .field("OverrideConnectTimeout", number(self.connect_timeout))

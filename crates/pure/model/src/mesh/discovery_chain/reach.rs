@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
 
-use super::{ServiceId, routed, split};
+use super::{ServiceId, router_services, split};
 use crate::config_entry::{Entries, ServiceResolver, ServiceRouter, ServiceSplitter};
 
 /// The services of a chain, each with its resolver if it has one.
@@ -10,34 +10,36 @@ pub(super) type Resolvers<'e> = BTreeMap<ServiceId, Option<&'e ServiceResolver>>
 
 /// Returns the other services that a resolver redirects or fails over to, excluding failover to
 /// peers.
-pub(crate) fn related(resolver: &ServiceResolver) -> BTreeSet<ServiceId> {
-    let own = ServiceId::from(resolver);
+pub(crate) fn resolver_services(resolver: &ServiceResolver) -> BTreeSet<ServiceId> {
+    let source = ServiceId::from(resolver);
     let mut found = BTreeSet::new();
-    if let Some(to) = &resolver.redirect {
-        found.insert(own.or(&to.partition, &to.namespace, &to.service));
+    if let Some(target) = &resolver.redirect {
+        found.insert(source.with_overrides(&target.partition, &target.namespace, &target.service));
     }
     for failover in resolver.failover.values() {
-        let whole = own.or(&"".into(), &failover.namespace, &failover.service);
+        let base = source.with_overrides(&"".into(), &failover.namespace, &failover.service);
         if failover.targets.is_empty() {
-            found.insert(whole);
+            found.insert(base);
             continue;
         }
-        let ours = failover.targets.iter().filter(|to| to.peer.is_empty());
-        found.extend(ours.map(|to| whole.or(&to.partition, &to.namespace, &to.service)));
+        let local = failover.targets.iter().filter(|target| target.peer.is_empty());
+        found.extend(local.map(|target| {
+            base.with_overrides(&target.partition, &target.namespace, &target.service)
+        }));
     }
-    found.remove(&own);
+    found.remove(&source);
     found
 }
 
 /// Returns `services` and all services reachable through their resolvers.
-fn resolved<'e>(entries: &'e impl Entries, services: Vec<ServiceId>) -> Resolvers<'e> {
+fn follow_resolvers<'e>(entries: &'e impl Entries, services: Vec<ServiceId>) -> Resolvers<'e> {
     let mut found = BTreeMap::new();
-    let mut left = services;
-    while let Some(service) = left.pop() {
+    let mut pending = services;
+    while let Some(service) = pending.pop() {
         if let Entry::Vacant(vacant) = found.entry(service) {
             let ServiceId { tenancy, name } = vacant.key();
             let resolver = entries.service_resolver(tenancy, name);
-            left.extend(resolver.into_iter().flat_map(related));
+            pending.extend(resolver.into_iter().flat_map(resolver_services));
             vacant.insert(resolver);
         }
     }
@@ -46,23 +48,26 @@ fn resolved<'e>(entries: &'e impl Entries, services: Vec<ServiceId>) -> Resolver
 
 /// Returns `service` and all services reachable through its resolver.
 pub fn resolvers<'e>(entries: &'e impl Entries, service: &ServiceId) -> Resolvers<'e> {
-    resolved(entries, vec![service.clone()])
+    follow_resolvers(entries, vec![service.clone()])
 }
 
 /// Returns all services reachable from the chain of `service`, including through routers and
 /// splitters.
-pub(super) fn reached<'e>(entries: &'e impl Entries, service: &ServiceId) -> Resolvers<'e> {
-    let router = entries.one::<ServiceRouter>(&service.tenancy, &service.name);
-    let mut left = vec![service.clone()];
-    left.extend(router.into_iter().flat_map(routed));
+pub(super) fn reachable_resolvers<'e>(
+    entries: &'e impl Entries,
+    service: &ServiceId,
+) -> Resolvers<'e> {
+    let router = entries.entry_as::<ServiceRouter>(&service.tenancy, &service.name);
+    let mut pending = vec![service.clone()];
+    pending.extend(router.into_iter().flat_map(router_services));
     let mut found = BTreeSet::new();
-    while let Some(service) = left.pop() {
+    while let Some(service) = pending.pop() {
         if found.contains(&service) {
             continue;
         }
-        let splitter = entries.one::<ServiceSplitter>(&service.tenancy, &service.name);
-        left.extend(splitter.into_iter().flat_map(split));
+        let splitter = entries.entry_as::<ServiceSplitter>(&service.tenancy, &service.name);
+        pending.extend(splitter.into_iter().flat_map(split));
         found.insert(service);
     }
-    resolved(entries, found.into_iter().collect())
+    follow_resolvers(entries, found.into_iter().collect())
 }

@@ -9,7 +9,7 @@ use crate::{
 };
 
 /// Datacenter that Consul assumes when validating entries. It appears in error messages.
-const ANY_DATACENTER: &str = "dc1";
+const VALIDATION_DATACENTER: &str = "dc1";
 
 /// A request for a service's chain, as evaluated in one datacenter.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -23,7 +23,7 @@ pub struct ChainRequest {
 
 /// The reason that a chain is unavailable.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum NoChain {
+pub enum ChainError {
     /// The CA is not initialized, so there is no trust domain for SNI names.
     #[error("no cluster ca config setup")]
     NoAuthority,
@@ -39,18 +39,21 @@ impl ChainRequest {
     /// Compiles the chain for the cluster with `trust_domain`.
     ///
     /// # Errors
-    /// Returns [`NoChain::Broken`] if the entries are inconsistent.
-    pub fn compile(&self, entries: &impl Entries, trust_domain: &Str) -> Result<Chain, NoChain> {
+    /// Returns [`ChainError::Broken`] if the entries are inconsistent.
+    pub fn compile(&self, entries: &impl Entries, trust_domain: &Str) -> Result<Chain, ChainError> {
         compile(entries, self, trust_domain)
-            .map_err(|InvalidEntry(problem)| NoChain::Broken(problem))
+            .map_err(|InvalidEntry(problem)| ChainError::Broken(problem))
     }
 }
 
 /// Compiles a service's chain for validating entries, independently of the actual datacenter.
-pub(crate) fn chain_of(entries: &impl Entries, service: &ServiceId) -> Result<Chain, InvalidEntry> {
+pub(crate) fn compile_for_validation(
+    entries: &impl Entries,
+    service: &ServiceId,
+) -> Result<Chain, InvalidEntry> {
     let request = ChainRequest {
         service: service.clone(),
-        datacenter: ANY_DATACENTER.into(),
+        datacenter: VALIDATION_DATACENTER.into(),
         overrides: Overrides::default(),
     };
     compile(entries, &request, &"".into())

@@ -15,12 +15,12 @@ use super::{
 use crate::{
     Str,
     catalog::{MeshGatewayMode, TransparentProxy},
-    config_entry::{Entries, InvalidEntry, ServiceDefaults, ServiceResolver, refuse},
+    config_entry::{Entries, InvalidEntry, ServiceDefaults, ServiceResolver, reject},
     connect::{self, service_sni},
 };
 
 /// Default timeout for new connections.
-const CONNECT_TIMEOUT: GoDuration = GoDuration::from_secs(5);
+const DEFAULT_CONNECT_TIMEOUT: GoDuration = GoDuration::from_secs(5);
 
 impl<'e, E: Entries> Compiler<'e, E> {
     /// Builds the resolver node for `step` and returns its key.
@@ -57,7 +57,7 @@ impl<'e, E: Entries> Compiler<'e, E> {
             path.push(id.clone());
             if !visited.insert(id.clone()) {
                 let path = path.join(" -> ");
-                return refuse(format!("detected circular resolver redirect: [{path}]"));
+                return reject(format!("detected circular resolver redirect: [{path}]"));
             }
             if let Some(redirect) = &resolver.redirect {
                 let other = target.rewritten(&Rewrite::from(redirect), self.request);
@@ -74,12 +74,12 @@ impl<'e, E: Entries> Compiler<'e, E> {
             }
             let (service, subset) = (&*target.service.name, &*target.subset);
             if !subset.is_empty() && !resolver.subsets.contains_key(subset) {
-                return refuse(format!(
+                return reject(format!(
                     "service {service:?} does not have a subset named {subset:?}"
                 ));
             }
-            let found = self.found(&target, resolver)?;
-            self.targets.insert(id.into(), found);
+            let chain_target = self.build_target(&target, resolver)?;
+            self.targets.insert(id.into(), chain_target);
             return Ok(target);
         }
     }
@@ -90,25 +90,25 @@ impl<'e, E: Entries> Compiler<'e, E> {
         if self.detours <= limit {
             return Ok(());
         }
-        refuse(format!(
+        reject(format!(
             "discovery chain {:?} has more than {limit} failover targets and redirects, counted for each subset that it leads to; use fewer subsets or targets",
             &*self.request.service.name,
         ))
     }
 
     fn resolver(&self, service: &ServiceId) -> &'e ServiceResolver {
-        self.resolvers.get(service).copied().flatten().unwrap_or(self.none)
+        self.resolvers.get(service).copied().flatten().unwrap_or(self.default_resolver)
     }
 
     fn connect_timeout(&mut self, resolver: &ServiceResolver) -> GoDuration {
         let configured = match resolver.connect_timeout {
-            GoDuration::ZERO => CONNECT_TIMEOUT,
-            given => given,
+            GoDuration::ZERO => DEFAULT_CONNECT_TIMEOUT,
+            timeout => timeout,
         };
         match self.request.overrides.connect_timeout() {
-            Some(asked) if asked != configured => {
-                self.effective.connect_timeout = asked.0;
-                asked
+            Some(requested) if requested != configured => {
+                self.effective.connect_timeout = requested.0;
+                requested
             }
             _ => configured,
         }
@@ -116,23 +116,24 @@ impl<'e, E: Entries> Compiler<'e, E> {
 
     /// Records a service's protocol, which must be the same throughout the chain.
     pub(super) fn record_protocol(&mut self, service: &ServiceId) -> Result<(), InvalidEntry> {
-        let own = self.entries.service_defaults(&service.tenancy, &service.name);
-        let spoken = protocol(own, self.entries.proxy_defaults(&service.tenancy.partition));
+        let service_defaults = self.entries.service_defaults(&service.tenancy, &service.name);
+        let service_protocol =
+            protocol(service_defaults, self.entries.proxy_defaults(&service.tenancy.partition));
         let text = service.to_string();
         match &self.protocol {
-            Some(common) if *common != spoken => refuse(format!(
-                "discovery chain {:?} uses inconsistent protocols; service {text:?} has {spoken:?} which is not {common:?}",
+            Some(common) if *common != service_protocol => reject(format!(
+                "discovery chain {:?} uses inconsistent protocols; service {text:?} has {service_protocol:?} which is not {common:?}",
                 &*self.request.service.name,
             )),
             _ => {
-                self.protocol = Some(spoken);
+                self.protocol = Some(service_protocol);
                 Ok(())
             }
         }
     }
 
     /// Builds the full description of a target.
-    fn found(
+    fn build_target(
         &mut self,
         target: &Target,
         resolver: &ServiceResolver,
@@ -147,15 +148,15 @@ impl<'e, E: Entries> Compiler<'e, E> {
             check_external(name, resolver)?;
         }
         let global = self.entries.proxy_defaults(&tenancy.partition);
-        let is_near =
+        let is_local =
             peer.is_empty() && tenancy.partition == self.request.service.tenancy.partition;
         let preference = resolver.prioritize_by_locality.as_ref();
         let preference =
             preference.or_else(|| global.and_then(|global| global.prioritize_by_locality.as_ref()));
-        let inside = self.name_inside(target);
+        let internal_sni = self.internal_sni(target);
         let (mesh_gateway, transparent_proxy) = match external {
             Some(_) => Default::default(),
-            None => self.way(defaults, target),
+            None => self.dial_settings(defaults, target),
         };
         Ok(ChainTarget {
             connect_timeout: self.connect_timeout(resolver),
@@ -170,46 +171,47 @@ impl<'e, E: Entries> Compiler<'e, E> {
             subset: resolver.subsets.get(subset).cloned().unwrap_or_default(),
             transparent_proxy,
             external: external.is_some(),
-            sni: external.map_or_else(|| inside.clone(), |defaults| defaults.external_sni.clone()),
-            name: inside,
-            prioritize_by_locality: preference.filter(|_| is_near).cloned(),
+            sni: external
+                .map_or_else(|| internal_sni.clone(), |defaults| defaults.external_sni.clone()),
+            name: internal_sni,
+            prioritize_by_locality: preference.filter(|_| is_local).cloned(),
         })
     }
 
     /// Returns the mesh-internal SNI of a local target. Empty for a peer target, whose instances
     /// carry their own.
-    fn name_inside(&self, target: &Target) -> Str {
+    fn internal_sni(&self, target: &Target) -> Str {
         let Target { service: ServiceId { tenancy, name }, subset, datacenter, peer } = target;
         if !peer.is_empty() {
             return "".into();
         }
-        let whole = service_sni(&connect::ServiceId {
+        let sni = service_sni(&connect::ServiceId {
             host: self.trust_domain.clone(),
             partition: tenancy.partition.clone(),
             namespace: tenancy.namespace.clone(),
             datacenter: datacenter.clone(),
             name: name.clone(),
         });
-        if subset.is_empty() { whole.into() } else { format!("{subset}.{whole}").into() }
+        if subset.is_empty() { sni.into() } else { format!("{subset}.{sni}").into() }
     }
 
     /// Returns the mesh gateway mode and transparent proxy settings of a target.
-    fn way(
+    fn dial_settings(
         &mut self,
         defaults: Option<&ServiceDefaults>,
         target: &Target,
     ) -> (MeshGatewayMode, TransparentProxy) {
-        let own = defaults.map(|defaults| &defaults.proxy);
+        let service_defaults = defaults.map(|defaults| &defaults.proxy);
         let global = self.entries.proxy_defaults(&target.service.tenancy.partition);
-        let said = || own.into_iter().chain(global.map(|global| &global.proxy));
-        let mut modes = said().map(|settings| &settings.mesh_gateway.mode);
+        let layers = || service_defaults.into_iter().chain(global.map(|global| &global.proxy));
+        let mut modes = layers().map(|settings| &settings.mesh_gateway.mode);
         let mut mode = modes.find(|mode| !mode.is_empty()).cloned().unwrap_or_default();
-        let asked = &self.request.overrides.mesh_gateway;
-        if !asked.is_empty() && *asked != mode {
-            mode = asked.clone();
-            self.effective.mesh_gateway = asked.clone();
+        let requested = &self.request.overrides.mesh_gateway;
+        if !requested.is_empty() && *requested != mode {
+            mode = requested.clone();
+            self.effective.mesh_gateway = requested.clone();
         }
-        let dialed_directly = said().any(|settings| settings.transparent_proxy.dialed_directly);
+        let dialed_directly = layers().any(|settings| settings.transparent_proxy.dialed_directly);
         let transparent_proxy = TransparentProxy { dialed_directly, ..Default::default() };
         (MeshGatewayMode { mode }, transparent_proxy)
     }
@@ -226,7 +228,7 @@ impl<'e, E: Entries> Compiler<'e, E> {
         };
         let id = target.id();
         let mut targets = Vec::new();
-        let rewrites = Rewrite::of_failover(failover);
+        let rewrites = Rewrite::from_failover(failover);
         self.count_detours(rewrites.len())?;
         for rewrite in rewrites {
             let other = target.rewritten(&rewrite, self.request);
@@ -235,15 +237,15 @@ impl<'e, E: Entries> Compiler<'e, E> {
             }
         }
         let global = self.entries.proxy_defaults(&target.service.tenancy.partition);
-        let general = || global.and_then(|global| global.failover_policy.clone());
-        let policy = failover.policy.clone().or_else(general);
+        let global_policy = || global.and_then(|global| global.failover_policy.clone());
+        let policy = failover.policy.clone().or_else(global_policy);
         Ok((!targets.is_empty()).then_some(ChainFailover { targets, policy }))
     }
 }
 
 /// Rejects redirects, subsets and failover on a service with an external SNI.
 fn check_external(name: &str, resolver: &ServiceResolver) -> Result<(), InvalidEntry> {
-    let impossible = if resolver.redirect.is_some() {
+    let feature = if resolver.redirect.is_some() {
         "redirects"
     } else if !resolver.subsets.is_empty() {
         "subsets"
@@ -252,7 +254,7 @@ fn check_external(name: &str, resolver: &ServiceResolver) -> Result<(), InvalidE
     } else {
         return Ok(());
     };
-    refuse(format!(
-        "service {name:?} has an external SNI set; cannot define {impossible} for external services"
+    reject(format!(
+        "service {name:?} has an external SNI set; cannot define {feature} for external services"
     ))
 }

@@ -20,35 +20,36 @@ pub struct ServiceId {
 
 impl ServiceId {
     /// Returns the ID of the service `name` in an entry's tenancy.
-    pub(crate) fn beside(tenancy: &EntryTenancy, name: &Str) -> Self {
+    pub(crate) fn in_tenancy(tenancy: &EntryTenancy, name: &Str) -> Self {
         let (partition, namespace) = (tenancy.partition().clone(), tenancy.namespace().clone());
         Self { tenancy: Tenancy { partition, namespace }, name: name.clone() }
     }
 
     /// Returns a copy with each part replaced by the corresponding non-empty argument.
-    pub(crate) fn or(&self, partition: &Str, namespace: &Str, name: &Str) -> Self {
-        let given =
-            |given: &Str, own: &Str| if given.is_empty() { own.clone() } else { given.clone() };
+    pub(crate) fn with_overrides(&self, partition: &Str, namespace: &Str, name: &Str) -> Self {
+        let value = |value: &Str, fallback: &Str| {
+            if value.is_empty() { fallback.clone() } else { value.clone() }
+        };
         Self {
             tenancy: Tenancy {
-                partition: given(partition, &self.tenancy.partition),
-                namespace: given(namespace, &self.tenancy.namespace),
+                partition: value(partition, &self.tenancy.partition),
+                namespace: value(namespace, &self.tenancy.namespace),
             },
-            name: given(name, &self.name),
+            name: value(name, &self.name),
         }
     }
 }
 
 impl From<&ServiceResolver> for ServiceId {
     fn from(entry: &ServiceResolver) -> Self {
-        Self::beside(&entry.tenancy, &entry.name)
+        Self::in_tenancy(&entry.tenancy, &entry.name)
     }
 }
 
 /// Returns the destination service.
 impl From<&ServiceIntentions> for ServiceId {
     fn from(entry: &ServiceIntentions) -> Self {
-        Self::beside(&entry.tenancy, &entry.name)
+        Self::in_tenancy(&entry.tenancy, &entry.name)
     }
 }
 

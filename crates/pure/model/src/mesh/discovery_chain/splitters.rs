@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::graph::{ChainNode, ChainSplit};
 use crate::{
     Str,
-    config_entry::{HeaderModifiers, InvalidEntry, ServiceSplit, refuse},
+    config_entry::{HeaderModifiers, InvalidEntry, ServiceSplit, reject},
 };
 
 /// Maximum number of flattened splits per chain, counting each header modification as one more.
@@ -13,15 +13,15 @@ use crate::{
 const MAX_SPLITS: usize = 10_000;
 
 /// Returns the router and splitter nodes in reverse topological order, failing on a cycle.
-pub(super) fn in_order(
+pub(super) fn topological_order(
     nodes: &BTreeMap<Str, ChainNode>,
     start: &Str,
 ) -> Result<Vec<Str>, InvalidEntry> {
     let (mut path, mut on_path) = (Vec::new(), BTreeSet::new());
     let (mut ordered, mut done) = (Vec::new(), BTreeSet::new());
     // `None` marks the end of a node's descendants.
-    let mut left = vec![Some(start)];
-    while let Some(next) = left.pop() {
+    let mut pending = vec![Some(start)];
+    while let Some(next) = pending.pop() {
         let Some(key) = next else {
             if let Some(key) = path.pop() {
                 on_path.remove(key);
@@ -33,21 +33,21 @@ pub(super) fn in_order(
         if on_path.contains(key) {
             path.push(key);
             let path: Vec<&str> = path.into_iter().map(|key| &**key).collect();
-            return refuse(format!("detected circular reference: [{}]", path.join(" -> ")));
+            return reject(format!("detected circular reference: [{}]", path.join(" -> ")));
         }
         let next = nodes.get(key).map(next_nodes).unwrap_or_default();
         if !next.is_empty() && !done.contains(key) {
             path.push(key);
             on_path.insert(key);
-            left.push(None);
-            left.extend(next.into_iter().map(Some));
+            pending.push(None);
+            pending.extend(next.into_iter().map(Some));
         }
     }
     Ok(ordered)
 }
 
 /// Replaces each split that leads to a splitter with that splitter's splits. `order` comes from
-/// [`in_order`]. `count` accumulates the total checked against [`MAX_SPLITS`].
+/// [`topological_order`]. `count` accumulates the total checked against [`MAX_SPLITS`].
 pub(super) fn flatten(
     nodes: &mut BTreeMap<Str, ChainNode>,
     order: &[Str],
@@ -60,15 +60,15 @@ pub(super) fn flatten(
             match nodes.get(&split.next_node) {
                 Some(ChainNode::Splitter { splits: inner, .. }) => {
                     let changes = changed_headers(split);
-                    let each = inner.iter().map(|inner| 1 + changes + changed_headers(inner));
-                    *count += each.sum::<usize>();
+                    let costs = inner.iter().map(|inner| 1 + changes + changed_headers(inner));
+                    *count += costs.sum::<usize>();
                     if *count > MAX_SPLITS {
-                        return refuse(format!(
+                        return reject(format!(
                             "splitter {:?} leads to splitters with more than {MAX_SPLITS} splits and changes of headers together",
                             &**name
                         ));
                     }
-                    flat.extend(inner.iter().map(|inner| behind(split, inner)));
+                    flat.extend(inner.iter().map(|inner| nested_split(split, inner)));
                 }
                 _ => flat.push(split.clone()),
             }
@@ -86,7 +86,7 @@ fn changed_headers(split: &ChainSplit) -> usize {
 }
 
 /// Combines a split with one nested inside it.
-fn behind(outer: &ChainSplit, inner: &ChainSplit) -> ChainSplit {
+fn nested_split(outer: &ChainSplit, inner: &ChainSplit) -> ChainSplit {
     let (before, after) = (&outer.definition, &inner.definition);
     // Response modifiers apply in reverse order.
     let request = (before.request_headers.as_ref(), after.request_headers.as_ref());
@@ -104,11 +104,11 @@ fn behind(outer: &ChainSplit, inner: &ChainSplit) -> ChainSplit {
 
 /// Removes nodes that are no longer reachable from `start`.
 pub(super) fn retain_used(nodes: &mut BTreeMap<Str, ChainNode>, start: &Str) {
-    let (mut used, mut left) = (BTreeSet::new(), vec![start.clone()]);
-    while let Some(key) = left.pop() {
+    let (mut used, mut pending) = (BTreeSet::new(), vec![start.clone()]);
+    while let Some(key) = pending.pop() {
         if !used.contains(&key) {
             let next = nodes.get(&key).map(next_nodes).unwrap_or_default();
-            left.extend(next.into_iter().cloned());
+            pending.extend(next.into_iter().cloned());
             used.insert(key);
         }
     }

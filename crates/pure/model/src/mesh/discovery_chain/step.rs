@@ -22,35 +22,36 @@ impl Step {
         Self { service, subset: "".into(), is_split: true }
     }
 
-    pub(super) fn of_route(router: &ServiceRouter, route: &ServiceRoute) -> Self {
-        let own = ServiceId::beside(&router.tenancy, &router.name);
-        let Some(to) = &route.destination else { return Self::to(own) };
-        let RouteDestination { partition, namespace, service, service_subset: subset, .. } = to;
+    pub(super) fn from_route(router: &ServiceRouter, route: &ServiceRoute) -> Self {
+        let source = ServiceId::in_tenancy(&router.tenancy, &router.name);
+        let Some(destination) = &route.destination else { return Self::to(source) };
+        let RouteDestination { partition, namespace, service, service_subset: subset, .. } =
+            destination;
         Self {
-            service: own.or(partition, namespace, service),
+            service: source.with_overrides(partition, namespace, service),
             subset: subset.clone(),
             is_split: subset.is_empty(),
         }
     }
 
-    pub(super) fn of_split(splitter: &ServiceSplitter, split: &ServiceSplit) -> Self {
-        let own = ServiceId::beside(&splitter.tenancy, &splitter.name);
-        let service = own.or(&split.partition, &split.namespace, &split.service);
+    pub(super) fn from_split(splitter: &ServiceSplitter, split: &ServiceSplit) -> Self {
+        let source = ServiceId::in_tenancy(&splitter.tenancy, &splitter.name);
+        let service = source.with_overrides(&split.partition, &split.namespace, &split.service);
         let subset = split.service_subset.clone();
         // A split to the splitter's own service is not split again.
-        let is_split = subset.is_empty() && service != own;
+        let is_split = subset.is_empty() && service != source;
         Self { service, subset, is_split }
     }
 }
 
 /// Returns the services that a router sends traffic to, including its own.
-pub(crate) fn routed(router: &ServiceRouter) -> Vec<ServiceId> {
-    let own = ServiceId::beside(&router.tenancy, &router.name);
-    let others = router.routes.iter().map(|route| Step::of_route(router, route).service);
-    others.chain([own]).collect()
+pub(crate) fn router_services(router: &ServiceRouter) -> Vec<ServiceId> {
+    let source = ServiceId::in_tenancy(&router.tenancy, &router.name);
+    let destinations = router.routes.iter().map(|route| Step::from_route(router, route).service);
+    destinations.chain([source]).collect()
 }
 
 /// Returns the services that a splitter sends traffic to.
 pub(crate) fn split(splitter: &ServiceSplitter) -> Vec<ServiceId> {
-    splitter.splits.iter().map(|split| Step::of_split(splitter, split).service).collect()
+    splitter.splits.iter().map(|split| Step::from_split(splitter, split).service).collect()
 }

@@ -49,31 +49,31 @@ impl Target {
     }
 
     /// Returns a copy with `rewrite` applied.
-    pub(super) fn rewritten(&self, by: &Rewrite, chain: &ChainRequest) -> Self {
+    pub(super) fn rewritten(&self, rewrite: &Rewrite, chain: &ChainRequest) -> Self {
         let mut target = self.clone();
-        if !by.service.is_empty() && by.service != target.service.name {
-            target.service.name = by.service.clone();
+        if !rewrite.service.is_empty() && rewrite.service != target.service.name {
+            target.service.name = rewrite.service.clone();
             // Subsets are specific to a service.
             target.subset = "".into();
         }
-        let is_given = |text: &Str| !text.is_empty();
+        let is_set = |text: &Str| !text.is_empty();
         let tenancy = &mut target.service.tenancy;
-        for (part, given) in [
-            (&mut target.subset, &by.subset),
-            (&mut tenancy.partition, &by.partition),
-            (&mut tenancy.namespace, &by.namespace),
-            (&mut target.datacenter, &by.datacenter),
+        for (part, replacement) in [
+            (&mut target.subset, &rewrite.subset),
+            (&mut tenancy.partition, &rewrite.partition),
+            (&mut tenancy.namespace, &rewrite.namespace),
+            (&mut target.datacenter, &rewrite.datacenter),
         ] {
-            if is_given(given) {
-                *part = given.clone();
+            if is_set(replacement) {
+                *part = replacement.clone();
             }
         }
-        target.peer = by.peer.clone();
-        if is_given(&target.peer) {
+        target.peer = rewrite.peer.clone();
+        if is_set(&target.peer) {
             target.datacenter = "".into();
             // Peerings belong to the chain's partition.
             tenancy.partition = chain.service.tenancy.partition.clone();
-            if by.namespace.is_empty() {
+            if rewrite.namespace.is_empty() {
                 tenancy.namespace = default_name();
             }
         } else if target.datacenter.is_empty() {
@@ -85,8 +85,8 @@ impl Target {
 
 impl Rewrite {
     /// Returns one rewrite per failover destination.
-    pub(super) fn of_failover(failover: &Failover) -> Vec<Self> {
-        let whole = Self {
+    pub(super) fn from_failover(failover: &Failover) -> Vec<Self> {
+        let base = Self {
             service: failover.service.clone(),
             subset: failover.service_subset.clone(),
             namespace: failover.namespace.clone(),
@@ -94,12 +94,12 @@ impl Rewrite {
         };
         if !failover.datacenters.is_empty() {
             let in_datacenter =
-                |datacenter: &Str| Self { datacenter: datacenter.clone(), ..whole.clone() };
+                |datacenter: &Str| Self { datacenter: datacenter.clone(), ..base.clone() };
             failover.datacenters.iter().map(in_datacenter).collect()
         } else if !failover.targets.is_empty() {
             failover.targets.iter().map(Self::from).collect()
         } else {
-            vec![whole]
+            vec![base]
         }
     }
 }

@@ -8,15 +8,15 @@ use crate::{
     config_entry::{Entries, EntryTenancy},
 };
 
-struct Written(Vec<ConfigEntry>);
+struct TestEntries(Vec<ConfigEntry>);
 
-impl Entries for Written {
+impl Entries for TestEntries {
     fn entry(&self, tenancy: &Tenancy, kind: &str, name: &str) -> Option<&ConfigEntry> {
-        let is_it = |entry: &&ConfigEntry| {
+        let is_match = |entry: &&ConfigEntry| {
             (entry.kind(), &**entry.name()) == (kind, name)
-                && *entry.tenancy() == EntryTenancy::of(tenancy)
+                && *entry.tenancy() == EntryTenancy::from_tenancy(tenancy)
         };
-        self.0.iter().find(is_it)
+        self.0.iter().find(is_match)
     }
 
     fn entries(&self, kind: &str) -> Vec<&ConfigEntry> {
@@ -24,13 +24,13 @@ impl Entries for Written {
     }
 }
 
-fn written(entries: &[Value]) -> Written {
+fn test_entries(entries: &[Value]) -> TestEntries {
     let read = |json: &Value| {
         let mut entry = ConfigEntry::decode(json).unwrap();
         entry.normalise().unwrap();
         entry
     };
-    Written(entries.iter().map(read).collect())
+    TestEntries(entries.iter().map(read).collect())
 }
 
 fn request(service: &str) -> ChainRequest {
@@ -42,7 +42,7 @@ fn request(service: &str) -> ChainRequest {
 }
 
 fn chain(entries: &[Value], request: &ChainRequest) -> Value {
-    let chain = request.compile(&written(entries), &"1.consul".into()).unwrap();
+    let chain = request.compile(&test_entries(entries), &"1.consul".into()).unwrap();
     let json = serde_json::to_value(&chain).unwrap();
     assert_eq!(
         serde_json::from_value::<Chain>(json.clone()).unwrap(),
@@ -53,7 +53,7 @@ fn chain(entries: &[Value], request: &ChainRequest) -> Value {
 }
 
 fn problem(entries: &[Value], service: &str) -> String {
-    request(service).compile(&written(entries), &"1.consul".into()).unwrap_err().to_string()
+    request(service).compile(&test_entries(entries), &"1.consul".into()).unwrap_err().to_string()
 }
 
 fn http() -> Value {
@@ -100,7 +100,10 @@ fn overrides_apply_and_set_customization_hash() {
     let same = Overrides { protocol: "tcp".into(), ..Overrides::default() };
     let same = ChainRequest { overrides: same, ..request("web") };
     let plain = request("web");
-    assert_eq!(same.compile(&written(&[]), &"".into()), plain.compile(&written(&[]), &"".into()));
+    assert_eq!(
+        same.compile(&test_entries(&[]), &"".into()),
+        plain.compile(&test_entries(&[]), &"".into())
+    );
 }
 
 #[test]
@@ -118,9 +121,9 @@ fn compiles_router_with_nested_splitters() {
             "Subsets": {"v1": {"Filter": "Service.Meta.version == v1"}},
             "LoadBalancer": {"Policy": "maglev"}}),
     ];
-    let found = chain(&entries, &request("web"));
-    assert_eq!(found["StartNode"], "router:web.default.default");
-    let routes = &found["Nodes"]["router:web.default.default"]["Routes"];
+    let compiled = chain(&entries, &request("web"));
+    assert_eq!(compiled["StartNode"], "router:web.default.default");
+    let routes = &compiled["Nodes"]["router:web.default.default"]["Routes"];
     assert_eq!(routes[0]["NextNode"], "resolver:admin.default.default.dc1");
     assert_eq!(
         routes[1],
@@ -128,19 +131,20 @@ fn compiles_router_with_nested_splitters() {
                 "Destination": {"Service": "web", "Namespace": "default", "Partition": "default"}},
             "NextNode": "splitter:web.default.default"})
     );
-    let splitter = &found["Nodes"]["splitter:web.default.default"];
-    let share = |i: usize| (&splitter["Splits"][i]["Weight"], &splitter["Splits"][i]["NextNode"]);
-    assert_eq!(share(0), (&json!(60), &json!("resolver:v1.web.default.default.dc1")));
-    assert_eq!(share(1), (&json!(20), &json!("resolver:next.default.default.dc1")));
-    assert_eq!(share(2), (&json!(20), &json!("resolver:later.default.default.dc1")));
+    let splitter = &compiled["Nodes"]["splitter:web.default.default"];
+    let split_at =
+        |i: usize| (&splitter["Splits"][i]["Weight"], &splitter["Splits"][i]["NextNode"]);
+    assert_eq!(split_at(0), (&json!(60), &json!("resolver:v1.web.default.default.dc1")));
+    assert_eq!(split_at(1), (&json!(20), &json!("resolver:next.default.default.dc1")));
+    assert_eq!(split_at(2), (&json!(20), &json!("resolver:later.default.default.dc1")));
     assert_eq!(splitter["LoadBalancer"]["Policy"], "maglev");
     assert!(
-        found["Nodes"].get("splitter:next.default.default").is_none(),
+        compiled["Nodes"].get("splitter:next.default.default").is_none(),
         "the nested splitter is flattened"
     );
-    let resolver = &found["Nodes"]["resolver:v1.web.default.default.dc1"]["Resolver"];
+    let resolver = &compiled["Nodes"]["resolver:v1.web.default.default.dc1"]["Resolver"];
     assert_eq!(resolver["RequestTimeout"], 1_000_000_000);
-    let target = &found["Targets"]["v1.web.default.default.dc1"];
+    let target = &compiled["Targets"]["v1.web.default.default.dc1"];
     assert_eq!(target["Subset"]["Filter"], "Service.Meta.version == v1");
     assert_eq!(target["SNI"], "v1.web.default.dc1.internal.1.consul");
 
@@ -156,12 +160,12 @@ fn compiles_failover_to_peer_and_datacenter() {
     let targets = json!([{"Service": "web", "Peer": "east"}, {"Datacenter": "dc2"}]);
     let resolver = json!({"Kind": "service-resolver", "Name": "web",
         "Failover": {"*": {"Targets": targets}}});
-    let found = chain(&[resolver], &request("web"));
-    let resolver = &found["Nodes"]["resolver:web.default.default.dc1"]["Resolver"];
-    let (peer, far) = ("web.default.default.external.east", "web.default.default.dc2");
-    assert_eq!(resolver["Failover"], json!({"Targets": [peer, far]}));
+    let compiled = chain(&[resolver], &request("web"));
+    let resolver = &compiled["Nodes"]["resolver:web.default.default.dc1"]["Resolver"];
+    let (peer, remote) = ("web.default.default.external.east", "web.default.default.dc2");
+    assert_eq!(resolver["Failover"], json!({"Targets": [peer, remote]}));
     assert_eq!(
-        found["Targets"][peer],
+        compiled["Targets"][peer],
         json!({"ConnectTimeout": "5s", "ID": peer, "Service": "web", "Namespace": "default",
             "Partition": "default", "Peer": "east", "MeshGateway": {}, "Subset": {},
             "TransparentProxy": {}})
@@ -177,13 +181,13 @@ fn defaults_configure_targets() {
             "MeshGateway": {"Mode": "local"}}),
         json!({"Kind": "service-defaults", "Name": "far", "ExternalSNI": "far.example"}),
     ];
-    let found = chain(&entries, &request("web"));
-    let target = &found["Targets"]["web.default.default.dc1"];
+    let compiled = chain(&entries, &request("web"));
+    let target = &compiled["Targets"]["web.default.default.dc1"];
     assert_eq!(target["MeshGateway"], json!({"Mode": "local"}));
     assert_eq!(target["TransparentProxy"], json!({"DialedDirectly": true}));
-    assert_eq!(found["ServiceMeta"], json!({"team": "a"}));
-    let found = chain(&entries, &request("far"));
-    let target = &found["Targets"]["far.default.default.dc1"];
+    assert_eq!(compiled["ServiceMeta"], json!({"team": "a"}));
+    let compiled = chain(&entries, &request("far"));
+    let target = &compiled["Targets"]["far.default.default.dc1"];
     assert_eq!((&target["SNI"], &target["External"]), (&json!("far.example"), &json!(true)));
     assert_eq!(target["Name"], "far.default.dc1.internal.1.consul");
     assert_eq!(target["MeshGateway"], json!({}));
@@ -212,11 +216,11 @@ fn limits_the_size_of_flattened_splitters() {
     // Each nested split repeats the outer split's header modifiers.
     let headers: Value = (0..200).map(|number| (format!("x-{number}"), "1")).collect();
     let split = json!({"Weight": 100, "Service": "many", "RequestHeaders": {"Set": headers}});
-    let shares = (0..100).map(|number| json!({"Weight": 1, "Service": format!("s{number}")}));
-    let shares: Vec<Value> = shares.collect();
+    let splits = (0..100).map(|number| json!({"Weight": 1, "Service": format!("s{number}")}));
+    let splits: Vec<Value> = splits.collect();
     entries.extend([
         json!({"Kind": "service-splitter", "Name": "headers", "Splits": [split]}),
-        json!({"Kind": "service-splitter", "Name": "many", "Splits": shares}),
+        json!({"Kind": "service-splitter", "Name": "many", "Splits": splits}),
     ]);
     for service in ["a0", "headers"] {
         let problem = problem(&entries, service);
@@ -235,7 +239,7 @@ fn deep_splitter_nesting_does_not_overflow_the_stack() {
         entries.push(json!({"Kind": "service-splitter", "Name": format!("s{level}"),
             "Splits": [{"Weight": 100, "Service": to}]}));
     }
-    let found = chain(&entries, &request("s0"));
-    let splitter = &found["Nodes"]["splitter:s0.default.default"];
+    let compiled = chain(&entries, &request("s0"));
+    let splitter = &compiled["Nodes"]["splitter:s0.default.default"];
     assert_eq!(splitter["Splits"][0]["NextNode"], "resolver:s3000.default.default.dc1");
 }

@@ -43,13 +43,16 @@ fn errors_explain_the_cause_without_leaking_content() {
         placeholder.contains("this is not a peering token; generate one with"),
         "{placeholder}"
     );
-    let whole = token().encode();
+    let encoded = token().encode();
     for end in 40..44 {
         // Includes a cut at a multiple of four, which leaves valid base64.
-        let cut = decode(&whole[..end]);
-        assert!(cut.ends_with("it ends too early; copy the whole token again"), "{cut}");
+        let truncated = decode(&encoded[..end]);
+        assert!(
+            truncated.ends_with("it ends too early; copy the whole token again"),
+            "{truncated}"
+        );
     }
-    let changed = decode(&whole.replace('I', "!"));
+    let changed = decode(&encoded.replace('I', "!"));
     assert!(changed.ends_with("the token is truncated or corrupted; copy the whole token again"));
     for quoted in ["“abc”", "'abc'", "\"abc"] {
         assert!(decode(quoted).ends_with("the token is in quotes; leave them out"), "{quoted}");
@@ -59,22 +62,24 @@ fn errors_explain_the_cause_without_leaking_content() {
     }
     let jwt = "eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiJhZG1pbiIsImF1ZCI6IlNvbHIifQ.5T7L_L1MPfQ_5FjKGa1fTPqrzwK4bNSM812nW6oyjb8";
     assert!(decode(jwt).contains("this looks like a JWT, not a peering token"));
-    let cut = STANDARD.encode(r#"{"EstablishmentSecret":"s3cret"#);
-    assert!(decode(&cut).contains("ends too early") && !decode(&cut).contains("s3cret"));
+    let truncated = STANDARD.encode(r#"{"EstablishmentSecret":"s3cret"#);
+    assert!(
+        decode(&truncated).contains("ends too early") && !decode(&truncated).contains("s3cret")
+    );
 
     let empty = PeeringToken::decode("e30=").unwrap().validate().unwrap_err();
     assert_eq!(empty, TokenError::NoAddresses);
-    let refused = |change: fn(&mut PeeringToken)| {
+    let error = |change: fn(&mut PeeringToken)| {
         let mut token = token();
         change(&mut token);
         token.validate().unwrap_err()
     };
     assert_eq!(
-        refused(|t| t.server_addresses = vec!["1.2.3.4".into()]),
+        error(|t| t.server_addresses = vec!["1.2.3.4".into()]),
         TokenError::Address("1.2.3.4".into())
     );
-    assert_eq!(refused(|t| t.server_name.clear()), TokenError::NoServerName);
-    assert_eq!(refused(|t| t.peer_id.clear()), TokenError::NoPeerId);
+    assert_eq!(error(|t| t.server_name.clear()), TokenError::NoServerName);
+    assert_eq!(error(|t| t.peer_id.clear()), TokenError::NoPeerId);
 }
 
 /// peering/T-17
@@ -98,20 +103,20 @@ fn accepts_ipv6_addresses_without_brackets() {
 /// peering/T-29
 #[test]
 fn uses_standard_base64_with_padding() {
-    let mut remarkable = token();
-    remarkable.server_name = "\u{3ff}\u{7ff}??>>~~".repeat(9);
-    while !remarkable.encode().ends_with('=') {
-        remarkable.server_name.push('x');
+    let mut special_chars = token();
+    special_chars.server_name = "\u{3ff}\u{7ff}??>>~~".repeat(9);
+    while !special_chars.encode().ends_with('=') {
+        special_chars.server_name.push('x');
     }
-    let text = remarkable.encode();
+    let text = special_chars.encode();
     assert!(text.contains(['+', '/']) && !text.contains(['\n', '-', '_']), "{text}");
-    assert_eq!(PeeringToken::decode(&text).unwrap(), remarkable);
+    assert_eq!(PeeringToken::decode(&text).unwrap(), special_chars);
     // A token wrapped across lines, as by a mail client, still decodes.
     let (first, second) = text.split_at(text.len() / 2);
-    assert_eq!(PeeringToken::decode(&format!("{first}\r\n{second}\n")).unwrap(), remarkable);
+    assert_eq!(PeeringToken::decode(&format!("{first}\r\n{second}\n")).unwrap(), special_chars);
     for other in [text.replace(['+', '/'], "_"), text.trim_end_matches('=').to_owned()] {
-        let refused = PeeringToken::decode(&other);
-        assert!(matches!(refused, Err(TokenError::Base64(_) | TokenError::Cut(_))), "{other}");
+        let error = PeeringToken::decode(&other);
+        assert!(matches!(error, Err(TokenError::Base64(_) | TokenError::Truncated(_))), "{other}");
     }
 }
 

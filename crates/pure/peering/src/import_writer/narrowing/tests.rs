@@ -37,7 +37,7 @@ impl Cluster {
         let request_id = RequestId(index, 1);
         let envelope = Envelope { format: FORMAT, now: index, request_id, command };
         let reply = self.store.apply(index, &envelope).reply;
-        assert!(!matches!(reply, Reply::Refused(_)), "{reply:?}");
+        assert!(!matches!(reply, Reply::Rejected(_)), "{reply:?}");
         reply
     }
 
@@ -142,8 +142,8 @@ fn instance() -> impl Strategy<Value = Instance> {
 /// Generates an update: the service it affects, the removed instances, and the added or changed
 /// ones.
 fn message() -> impl Strategy<Value = (bool, Vec<(u8, u8)>, Vec<Instance>)> {
-    let gone = prop::collection::vec((0u8..12, 0u8..2), 0..3);
-    (any::<bool>(), gone, prop::collection::vec(instance(), 0..3))
+    let removed = prop::collection::vec((0u8..12, 0u8..2), 0..3);
+    (any::<bool>(), removed, prop::collection::vec(instance(), 0..3))
 }
 
 proptest! {
@@ -153,23 +153,23 @@ proptest! {
         start in prop::collection::vec(instance(), 0..24),
         messages in prop::collection::vec(message(), 1..30),
     ) {
-        let (mut whole, mut narrow) = (Cluster::new(), Cluster::new());
+        let (mut full, mut narrow) = (Cluster::new(), Cluster::new());
         let mut narrowing = Narrowing::new("default", "east");
         let mut sent = BTreeMap::from([(true, start.clone()), (false, start)]);
-        for (is_web, gone, changed) in messages {
+        for (is_web, removed, changed) in messages {
             let name = if is_web { "web" } else { "api" };
             let instances = sent.get_mut(&is_web).unwrap();
             let replaced = |of: &Instance| {
-                gone.contains(&(of.node, of.number))
+                removed.contains(&(of.node, of.number))
                     || changed.iter().any(|new| (new.node, new.number) == (of.node, of.number))
             };
             instances.retain(|instance| !replaced(instance));
             instances.splice(0..0, changed);
-            let command = whole.message(name, rows(name, instances));
+            let command = full.message(name, rows(name, instances));
             let narrowed = narrowing.narrowed(&command, &narrow.store);
             narrow.apply(narrowed.unwrap_or_else(|| command.clone()));
-            whole.apply(command);
-            prop_assert_eq!(whole.rows(), narrow.rows());
+            full.apply(command);
+            prop_assert_eq!(full.rows(), narrow.rows());
         }
     }
 }
@@ -182,7 +182,7 @@ fn services(command: Option<Command>) -> Option<Vec<ImportedService>> {
     }
 }
 
-fn many(changed: u8) -> Vec<CheckServiceNode> {
+fn web_instances(changed: u8) -> Vec<CheckServiceNode> {
     let tag = |node| u8::from(node < changed);
     let instance = |node| Instance {
         node,
@@ -199,18 +199,18 @@ fn many(changed: u8) -> Vec<CheckServiceNode> {
 fn writes_only_the_changed_instance() {
     let mut cluster = Cluster::new();
     let mut narrowing = Narrowing::new("default", "east");
-    let first = cluster.message("web", many(0));
+    let first = cluster.message("web", web_instances(0));
     assert_eq!(narrowing.narrowed(&first, &cluster.store), None, "the first is written whole");
     cluster.apply(first);
-    let again = cluster.message("web", many(0));
+    let again = cluster.message("web", web_instances(0));
     assert_eq!(services(narrowing.narrowed(&again, &cluster.store)), Some(Vec::new()));
-    let change = cluster.message("web", many(1));
+    let change = cluster.message("web", web_instances(1));
     let parts = services(narrowing.narrowed(&change, &cluster.store)).unwrap();
     let [ImportedService { instances, from, until, .. }] = &parts[..] else { panic!("{parts:?}") };
-    assert_eq!(instances[..], many(1)[..1]);
+    assert_eq!(instances[..], web_instances(1)[..1]);
     assert_eq!(*from, Some(("n00".into(), "".into())));
     assert_eq!(*until, Some(("n00\0".into(), "".into())));
-    let change = cluster.message("web", many(22));
+    let change = cluster.message("web", web_instances(22));
     assert_eq!(narrowing.narrowed(&change, &cluster.store), None, "all of it changed");
 }
 
@@ -219,7 +219,7 @@ fn ignores_local_virtual_address_when_comparing() {
     let mut cluster = Cluster::new();
     cluster.apply(Command::RaiseApplyVersion { version: APPLY_VERSION });
     let sidecars = |changed| {
-        let mut rows = many(changed);
+        let mut rows = web_instances(changed);
         for service in rows.iter_mut().map(|row| Arc::make_mut(&mut row.service)) {
             service.kind = "connect-proxy".into();
             service.proxy.destination_service_name = "shop".into();
@@ -240,12 +240,12 @@ fn writes_in_full_once_a_quarter_is_replaced() {
     let mut cluster = Cluster::new();
     let mut narrowing = Narrowing::new("default", "east");
     for changed in 0..=20 {
-        let whole = cluster.message("web", many(changed));
-        let narrowed = narrowing.narrowed(&whole, &cluster.store);
-        let is_whole = narrowed.is_none();
+        let full = cluster.message("web", web_instances(changed));
+        let narrowed = narrowing.narrowed(&full, &cluster.store);
+        let is_full = narrowed.is_none();
         // Five of 22 is under a quarter and six is over, which triggers a full write.
-        assert_eq!(is_whole, changed % 6 == 0, "{changed}");
-        cluster.apply(narrowed.unwrap_or(whole));
+        assert_eq!(is_full, changed % 6 == 0, "{changed}");
+        cluster.apply(narrowed.unwrap_or(full));
     }
 }
 
@@ -253,10 +253,10 @@ fn writes_in_full_once_a_quarter_is_replaced() {
 fn removal_writes_only_the_affected_node() {
     let mut cluster = Cluster::new();
     let mut narrowing = Narrowing::new("default", "east");
-    let first = cluster.message("web", many(0));
+    let first = cluster.message("web", web_instances(0));
     assert_eq!(narrowing.narrowed(&first, &cluster.store), None);
     cluster.apply(first);
-    let fewer = cluster.message("web", many(0).split_off(1));
+    let fewer = cluster.message("web", web_instances(0).split_off(1));
     let narrowed = narrowing.narrowed(&fewer, &cluster.store).unwrap();
     assert_eq!(services(Some(narrowed.clone())).unwrap()[0].instances, []);
     cluster.apply(narrowed);
@@ -266,10 +266,10 @@ fn removal_writes_only_the_affected_node() {
 
 #[test]
 fn multi_service_command_is_not_narrowed() {
-    let (mut whole, mut narrow) = (Cluster::new(), Cluster::new());
+    let (mut full, mut narrow) = (Cluster::new(), Cluster::new());
     let mut narrowing = Narrowing::new("default", "east");
     // A change and its reversal: compared with the store, the second update looks like a no-op.
-    for messages in [vec![many(0)], vec![many(1), many(0)]] {
+    for messages in [vec![web_instances(0)], vec![web_instances(1), web_instances(0)]] {
         let services = messages.into_iter().map(|instances| ImportedService {
             namespace: "default".into(),
             name: "web".into(),
@@ -278,11 +278,11 @@ fn multi_service_command_is_not_narrowed() {
             until: None,
         });
         let (id, services) = ("id".into(), services.collect());
-        let command = Command::ReplaceImported { id, epoch: whole.epoch, services };
+        let command = Command::ReplaceImported { id, epoch: full.epoch, services };
         let narrowed = narrowing.narrowed(&command, &narrow.store);
         narrow.apply(narrowed.unwrap_or_else(|| command.clone()));
-        whole.apply(command);
-        assert_eq!(whole.rows(), narrow.rows());
+        full.apply(command);
+        assert_eq!(full.rows(), narrow.rows());
     }
 }
 
@@ -291,11 +291,11 @@ fn removed_services_are_no_longer_tracked() {
     let cluster = Cluster::new();
     let mut narrowing = Narrowing::new("default", "east");
     for name in ["web", "Web-sidecar-proxy", "api", "api-sidecar-proxy"] {
-        narrowing.narrowed(&cluster.message(name, many(0)), &cluster.store);
+        narrowing.narrowed(&cluster.message(name, web_instances(0)), &cluster.store);
     }
     for name in ["API", "api-sidecar-proxy"] {
         assert_eq!(narrowing.narrowed(&cluster.message(name, Vec::new()), &cluster.store), None);
     }
-    let kept: Vec<&str> = narrowing.wholes.keys().map(|name| &*name.name).collect();
-    assert_eq!(kept, ["web", "web-sidecar-proxy"]);
+    let tracked: Vec<&str> = narrowing.full_writes.keys().map(|name| &*name.name).collect();
+    assert_eq!(tracked, ["web", "web-sidecar-proxy"]);
 }

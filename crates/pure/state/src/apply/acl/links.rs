@@ -4,59 +4,59 @@ use std::collections::BTreeSet;
 
 use model::{Str, Tenancy, acl::Link};
 
-use crate::{Refusal, Store, keys::acl_key, refusal::conflict};
+use crate::{ApplyError, Store, apply_error::conflict, keys::acl_key};
 
 /// Resolves `links` to deduplicated, ID-only links.
 pub(super) fn resolve(
     store: &Store,
-    linked: Linked,
-    place: &Tenancy,
+    target: LinkTarget,
+    tenancy: &Tenancy,
     links: &[Link],
-) -> Result<Vec<Link>, Refusal> {
-    let mut found: Vec<Link> = Vec::with_capacity(links.len());
+) -> Result<Vec<Link>, ApplyError> {
+    let mut resolved: Vec<Link> = Vec::with_capacity(links.len());
     let mut ids = BTreeSet::new();
     for link in links {
-        let id = (linked.find)(store, place, link);
+        let id = (target.find)(store, tenancy, link);
         let Some(id) = id else {
-            let noun = linked.noun;
+            let type_name = target.type_name;
             return conflict(match &*link.id {
-                "" => format!("No such ACL {noun} with name {:?}", link.name),
-                id => format!("No such ACL {noun} with ID {id:?}"),
+                "" => format!("No such ACL {type_name} with name {:?}", link.name),
+                id => format!("No such ACL {type_name} with ID {id:?}"),
             });
         };
         if ids.insert(id.clone()) {
-            found.push(Link { id, name: "".into() });
+            resolved.push(Link { id, name: "".into() });
         }
     }
-    Ok(found)
+    Ok(resolved)
 }
 
 /// Type of object that a link refers to: a policy or a role.
 #[derive(Clone, Copy)]
-pub(super) struct Linked {
-    noun: &'static str,
+pub(super) struct LinkTarget {
+    type_name: &'static str,
     pub(super) find: fn(&Store, &Tenancy, &Link) -> Option<Str>,
 }
 
-impl Linked {
+impl LinkTarget {
     pub(super) const POLICY: Self = Self {
-        noun: "policy",
-        find: |store, place, link| {
+        type_name: "policy",
+        find: |store, tenancy, link| {
             let id = match &*link.id {
-                "" => store.acl_policy_names.get(&acl_key(place, &link.name.to_lowercase()))?,
+                "" => store.acl_policy_names.get(&acl_key(tenancy, &link.name.to_lowercase()))?,
                 _ => &link.id,
             };
-            Some(store.acl_policies.get(&acl_key(place, id))?.id.clone())
+            Some(store.acl_policies.get(&acl_key(tenancy, id))?.id.clone())
         },
     };
     pub(super) const ROLE: Self = Self {
-        noun: "role",
-        find: |store, place, link| {
+        type_name: "role",
+        find: |store, tenancy, link| {
             let id = match &*link.id {
-                "" => store.acl_role_names.get(&acl_key(place, &link.name.to_lowercase()))?,
+                "" => store.acl_role_names.get(&acl_key(tenancy, &link.name.to_lowercase()))?,
                 _ => &link.id,
             };
-            Some(store.acl_roles.get(&acl_key(place, id))?.id.clone())
+            Some(store.acl_roles.get(&acl_key(tenancy, id))?.id.clone())
         },
     };
 }

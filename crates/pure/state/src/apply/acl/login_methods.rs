@@ -7,19 +7,19 @@ use model::{
 
 use super::tokens;
 use crate::{
-    AclRefusal, Key, Refusal, Reply,
+    AclApplyError, ApplyError, Key, Reply,
     apply::{tenancy, transaction::Transaction},
+    apply_error::conflict,
     keys::{acl_key, acl_prefix},
-    refusal::conflict,
 };
 
 pub(super) fn auth_method_put(
     tx: &mut Transaction<'_>,
     method: &AuthMethod,
-) -> Result<Reply, Refusal> {
-    let place = method.tenancy();
-    tenancy::require_tenancy(tx.store, &place)?;
-    let key = acl_key(&place, &method.name.to_lowercase());
+) -> Result<Reply, ApplyError> {
+    let tenancy = method.tenancy();
+    tenancy::require_tenancy(tx.store, &tenancy)?;
+    let key = acl_key(&tenancy, &method.name.to_lowercase());
     let mut method = method.clone();
     if let Some(stored) = tx.store.acl_auth_methods.get(&key) {
         if stored.kind != method.kind {
@@ -34,16 +34,16 @@ pub(super) fn auth_method_put(
 
 pub(super) fn auth_method_delete(
     tx: &mut Transaction<'_>,
-    place: &Tenancy,
+    tenancy: &Tenancy,
     name: &Str,
-) -> Result<Reply, Refusal> {
-    let key = acl_key(place, &name.to_lowercase());
+) -> Result<Reply, ApplyError> {
+    let key = acl_key(tenancy, &name.to_lowercase());
     let removed = tx.remove(|store| &mut store.acl_auth_methods, &key);
-    let method = removed.ok_or(Refusal::Acl(AclRefusal::NotFound))?;
+    let method = removed.ok_or(ApplyError::Acl(AclApplyError::NotFound))?;
     let rules: Vec<Key> = tx
         .store
         .acl_binding_rules
-        .range(&acl_prefix(place))
+        .range(&acl_prefix(tenancy))
         .filter(|(_, rule)| rule.value.auth_method.eq_ignore_ascii_case(&method.name))
         .map(|(key, _)| key.clone())
         .collect();
@@ -53,7 +53,7 @@ pub(super) fn auth_method_delete(
     let tokens: Vec<Key> = tx
         .store
         .acl_tokens
-        .range(&acl_prefix(place))
+        .range(&acl_prefix(tenancy))
         .filter(|(_, token)| token.value.auth_method.eq_ignore_ascii_case(&method.name))
         .map(|(key, _)| key.clone())
         .collect();
@@ -67,11 +67,11 @@ pub(super) fn binding_rule_put(
     tx: &mut Transaction<'_>,
     rule: &BindingRule,
     create: bool,
-) -> Result<Reply, Refusal> {
-    let place = rule.tenancy();
-    tenancy::require_tenancy(tx.store, &place)?;
-    let key = acl_key(&place, &rule.id);
-    let method = acl_key(&place, &rule.auth_method.to_lowercase());
+) -> Result<Reply, ApplyError> {
+    let tenancy = rule.tenancy();
+    tenancy::require_tenancy(tx.store, &tenancy)?;
+    let key = acl_key(&tenancy, &rule.id);
+    let method = acl_key(&tenancy, &rule.auth_method.to_lowercase());
     let Some(method) = tx.store.acl_auth_methods.get(&method) else {
         let name = &rule.auth_method;
         return conflict(format!("cannot find auth method with name {name:?}"));
@@ -88,7 +88,10 @@ pub(super) fn binding_rule_put(
     Ok(Reply::Done)
 }
 
-pub(super) fn binding_rule_delete(tx: &mut Transaction<'_>, key: &Key) -> Result<Reply, Refusal> {
+pub(super) fn binding_rule_delete(
+    tx: &mut Transaction<'_>,
+    key: &Key,
+) -> Result<Reply, ApplyError> {
     let removed = tx.remove(|store| &mut store.acl_binding_rules, key);
-    removed.map(|_| Reply::Done).ok_or(Refusal::Acl(AclRefusal::NotFound))
+    removed.map(|_| Reply::Done).ok_or(ApplyError::Acl(AclApplyError::NotFound))
 }

@@ -8,33 +8,40 @@ use model::{
     acl::{ANONYMOUS_ACCESSOR, Token, fingerprint},
 };
 
-use super::links::{self, Linked};
+use super::links::{self, LinkTarget};
 use crate::{
-    AclRefusal, Key, Refusal, Reply,
+    AclApplyError, ApplyError, Key, Reply,
     apply::{tenancy, transaction::Transaction},
+    apply_error::conflict,
     keys::acl_key,
-    refusal::conflict,
 };
 
 /// Maximum number of expired tokens removed by one command.
-const EXPIRED_AT_ONCE: usize = 4_096;
+const EXPIRY_BATCH_SIZE: usize = 4_096;
 
-pub(super) fn put(tx: &mut Transaction<'_>, token: &Token, create: bool) -> Result<Reply, Refusal> {
-    let place = token.tenancy();
-    tenancy::require_tenancy(tx.store, &place)?;
-    let key = acl_key(&place, &token.accessor_id);
+pub(super) fn put(
+    tx: &mut Transaction<'_>,
+    token: &Token,
+    create: bool,
+) -> Result<Reply, ApplyError> {
+    let tenancy = token.tenancy();
+    tenancy::require_tenancy(tx.store, &tenancy)?;
+    let key = acl_key(&tenancy, &token.accessor_id);
     let mut token = token.clone();
     if create && !token.auth_method.is_empty() {
         let store = &*tx.store;
-        token.grants.policies.retain(|link| (Linked::POLICY.find)(store, &place, link).is_some());
-        token.roles.retain(|link| (Linked::ROLE.find)(store, &place, link).is_some());
+        token
+            .grants
+            .policies
+            .retain(|link| (LinkTarget::POLICY.find)(store, &tenancy, link).is_some());
+        token.roles.retain(|link| (LinkTarget::ROLE.find)(store, &tenancy, link).is_some());
         if token.roles.is_empty() && token.grants == Default::default() {
-            return Err(Refusal::Acl(AclRefusal::NoRights));
+            return Err(ApplyError::Acl(AclApplyError::NoPermissions));
         }
     }
     token.grants.policies =
-        links::resolve(tx.store, Linked::POLICY, &place, &token.grants.policies)?;
-    token.roles = links::resolve(tx.store, Linked::ROLE, &place, &token.roles)?;
+        links::resolve(tx.store, LinkTarget::POLICY, &tenancy, &token.grants.policies)?;
+    token.roles = links::resolve(tx.store, LinkTarget::ROLE, &tenancy, &token.roles)?;
     if create {
         for (field, id) in
             [("AccessorID", &*token.accessor_id), ("SecretID", token.secret_id.expose())]
@@ -45,34 +52,34 @@ pub(super) fn put(tx: &mut Transaction<'_>, token: &Token, create: bool) -> Resu
             }
             tx.put(|store| &mut store.acl_token_ids, id, key.clone());
         }
-        if let Some(end) = token.expiration_time {
-            let end = end_key(end, &token);
-            tx.put(|store| &mut store.acl_token_ends, end, key.clone());
+        if let Some(expiry) = token.expiration_time {
+            let expiry = expiry_key(expiry, &token);
+            tx.put(|store| &mut store.acl_token_ends, expiry, key.clone());
         }
     } else if tx.store.acl_tokens.get(&key).is_none_or(|stored| stored.is_expired(tx.now())) {
         return conflict(format!("Cannot find token {:?}", token.accessor_id));
     }
-    tx.put_row(|store| &mut store.acl_tokens, key, token.sealed());
+    tx.put_row(|store| &mut store.acl_tokens, key, token.with_hash());
     Ok(Reply::Done)
 }
 
 pub(super) fn delete(
     tx: &mut Transaction<'_>,
     key: &Key,
-    asked_with: Option<&str>,
-) -> Result<Reply, Refusal> {
-    let stored = tx.store.acl_tokens.get(key).ok_or(Refusal::Acl(AclRefusal::NotFound))?;
+    caller_fingerprint: Option<&str>,
+) -> Result<Reply, ApplyError> {
+    let stored = tx.store.acl_tokens.get(key).ok_or(ApplyError::Acl(AclApplyError::NotFound))?;
     if &*stored.accessor_id == ANONYMOUS_ACCESSOR {
         return conflict("Delete operation not permitted on the anonymous token");
     }
-    if asked_with == Some(&*fingerprint(stored.secret_id.expose())) {
+    if caller_fingerprint == Some(&*fingerprint(stored.secret_id.expose())) {
         return conflict("Deletion of the request's authorization token is not permitted");
     }
     remove(tx, key);
     Ok(Reply::Done)
 }
 
-pub(super) fn log_out(tx: &mut Transaction<'_>, secret: &str) -> Result<Reply, Refusal> {
+pub(super) fn log_out(tx: &mut Transaction<'_>, secret: &str) -> Result<Reply, ApplyError> {
     let key = tx.store.acl_token_ids.get(&Key::of(&[secret])).cloned();
     let token = key.as_deref().and_then(|key| tx.store.acl_tokens.get(key));
     // The index also maps accessor IDs, which must not be accepted as secrets.
@@ -80,12 +87,12 @@ pub(super) fn log_out(tx: &mut Transaction<'_>, secret: &str) -> Result<Reply, R
     match (key.as_deref(), token) {
         (Some(key), Some(token)) if !token.is_expired(tx.now()) => {
             if token.auth_method.is_empty() {
-                return Err(Refusal::Acl(AclRefusal::NoLogin));
+                return Err(ApplyError::Acl(AclApplyError::NotLoginToken));
             }
             remove(tx, key);
             Ok(Reply::Done)
         }
-        _ => Err(Refusal::Acl(AclRefusal::NotFound)),
+        _ => Err(ApplyError::Acl(AclApplyError::NotFound)),
     }
 }
 
@@ -93,34 +100,34 @@ pub(super) fn bootstrap(
     tx: &mut Transaction<'_>,
     token: &Token,
     reset: Option<u64>,
-) -> Result<Reply, Refusal> {
-    let only = Key::of(&[]);
-    if let Some(last) = tx.store.acl_bootstrap.get(&only)
+) -> Result<Reply, ApplyError> {
+    let singleton_key = Key::of(&[]);
+    if let Some(last) = tx.store.acl_bootstrap.get(&singleton_key)
         && reset != Some(**last)
     {
-        return Err(Refusal::Acl(AclRefusal::Bootstrapped(**last)));
+        return Err(ApplyError::Acl(AclApplyError::Bootstrapped(**last)));
     }
     put(tx, token, true)?;
     let index = tx.index();
-    tx.put(|store| &mut store.acl_bootstrap, only, index);
+    tx.put(|store| &mut store.acl_bootstrap, singleton_key, index);
     Ok(Reply::Index(index))
 }
 
 pub(super) fn expire(tx: &mut Transaction<'_>) -> Reply {
     // Exclusive upper bound: covers all expiration times up to and including now.
     let until = Key::with_partial(&[], &sortable(Timestamp(tx.now().0.saturating_add(1))));
-    let over: Vec<Arc<Key>> = tx
+    let expired: Vec<Arc<Key>> = tx
         .store
         .acl_token_ends
         .rows
         .range(..until)
-        .take(EXPIRED_AT_ONCE)
+        .take(EXPIRY_BATCH_SIZE)
         .map(|(_, row)| row.value.clone())
         .collect();
-    for key in &over {
+    for key in &expired {
         remove(tx, key);
     }
-    Reply::Bool(over.len() == EXPIRED_AT_ONCE)
+    Reply::Bool(expired.len() == EXPIRY_BATCH_SIZE)
 }
 
 pub(in crate::apply) fn remove(tx: &mut Transaction<'_>, key: &Key) {
@@ -128,14 +135,14 @@ pub(in crate::apply) fn remove(tx: &mut Transaction<'_>, key: &Key) {
     for id in [&*token.accessor_id, token.secret_id.expose()] {
         tx.remove(|store| &mut store.acl_token_ids, &Key::of(&[&fingerprint(id)]));
     }
-    if let Some(end) = token.expiration_time {
-        tx.remove(|store| &mut store.acl_token_ends, &end_key(end, &token));
+    if let Some(expiry) = token.expiration_time {
+        tx.remove(|store| &mut store.acl_token_ends, &expiry_key(expiry, &token));
     }
 }
 
 /// Returns the token's key in the expiration index.
-fn end_key(end: Timestamp, token: &Token) -> Key {
-    Key::of(&[&sortable(end), &token.accessor_id])
+fn expiry_key(expiry: Timestamp, token: &Token) -> Key {
+    Key::of(&[&sortable(expiry), &token.accessor_id])
 }
 
 /// Formats `time` so that lexicographic order is chronological. Times before 1970 are clamped.

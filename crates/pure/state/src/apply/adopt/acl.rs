@@ -13,13 +13,13 @@ use model::{
 use serde_json::Value as Json;
 use syntax::duration::GoDuration;
 
-use super::{Adoption, fields, keep_creation, row};
+use super::{SnapshotImport, fields, row, set_create_index};
 use crate::{
-    AclCommand, Key, Refusal, Reply,
+    AclCommand, ApplyError, Key, Reply,
     acl_warnings::{binding_rule_warning, method_warning, policy_warning},
     apply::acl,
+    consul_snapshot::Value,
     keys::acl_key,
-    official::Value,
     table::Table,
 };
 
@@ -27,22 +27,22 @@ use crate::{
 const BOOTSTRAP: &str = "acl-token-bootstrap";
 
 /// Returns the record's fields without `Hash`, which is recomputed.
-fn content(record: &Value<'_>) -> Result<Json, String> {
+fn fields_without_hash(record: &Value<'_>) -> Result<Json, String> {
     let mut fields = fields(record)?;
     if let Some(fields) = fields.as_object_mut() {
         fields.remove("Hash");
     }
-    spell_variables(fields.get_mut("BindVars"));
+    normalize_variables(fields.get_mut("BindVars"));
     if let Some(Json::Array(templates)) = fields.get_mut("TemplatedPolicies") {
         for template in templates {
-            spell_variables(template.get_mut("TemplateVariables"));
+            normalize_variables(template.get_mut("TemplateVariables"));
         }
     }
     Ok(fields)
 }
 
 /// Renames the template variable `Name`, as stored in archives, to the API's `name`.
-fn spell_variables(variables: Option<&mut Json>) {
+fn normalize_variables(variables: Option<&mut Json>) {
     if let Some(Json::Object(variables)) = variables
         && let Some(name) = variables.remove("Name")
     {
@@ -50,45 +50,46 @@ fn spell_variables(variables: Option<&mut Json>) {
     }
 }
 
-impl Adoption<'_> {
+impl SnapshotImport<'_> {
     pub(super) fn policy(&mut self, record: &Value<'_>) -> Result<(), String> {
-        let mut policy: Policy = row(content(record)?)?;
+        let mut policy: Policy = row(fields_without_hash(record)?)?;
         // Only the Enterprise edition stores a namespace, and it applies namespace blocks.
         if record.text("Namespace").is_empty()
             && let Some(rewritten) = Rules::rewritten_from_consul(&policy.rules)
         {
             let (name, reason) = (&policy.name, rewritten.reason);
-            self.remark(&format!("the policy \"{name}\" was rewritten to grant what it did in Consul, and keeps its original rules as a comment: {reason}"));
+            self.warn(&format!("the policy \"{name}\" was rewritten to grant what it did in Consul, and keeps its original rules as a comment: {reason}"));
             policy.rules = rewritten.text.into();
         }
         if let Some(warning) = policy_warning(&policy) {
-            self.remark(&warning);
+            self.warn(&warning);
         }
         let ((create, modify), key) = (policy.indexes(), acl_key(&policy.tenancy(), &policy.id));
         let name = policy.name.clone();
-        let put =
-            self.at(modify, |tx| acl::apply(tx, &AclCommand::PolicyPut { policy, create: true }));
-        if self.has_taken(put, "policy", &name) {
-            keep_creation(&mut self.store.acl_policies, &key, create);
+        let result = self
+            .write_at(modify, |tx| acl::apply(tx, &AclCommand::PolicyPut { policy, create: true }));
+        if self.check_imported(result, "policy", &name) {
+            set_create_index(&mut self.store.acl_policies, &key, create);
         }
         Ok(())
     }
 
     pub(super) fn role(&mut self, record: &Value<'_>) -> Result<(), String> {
-        let mut role: Role = row(content(record)?)?;
+        let mut role: Role = row(fields_without_hash(record)?)?;
         let ((create, modify), key) = (role.indexes(), acl_key(&role.tenancy(), &role.id));
-        known(&self.store.acl_policies, &mut role.grants.policies);
+        drop_dangling_links(&self.store.acl_policies, &mut role.grants.policies);
         let name = role.name.clone();
         self.check_grants(&role.grants, "role", &name);
-        let put = self.at(modify, |tx| acl::apply(tx, &AclCommand::RolePut { role, create: true }));
-        if self.has_taken(put, "role", &name) {
-            keep_creation(&mut self.store.acl_roles, &key, create);
+        let result =
+            self.write_at(modify, |tx| acl::apply(tx, &AclCommand::RolePut { role, create: true }));
+        if self.check_imported(result, "role", &name) {
+            set_create_index(&mut self.store.acl_roles, &key, create);
         }
         Ok(())
     }
 
     pub(super) fn auth_method(&mut self, record: &Value<'_>) -> Result<(), String> {
-        let mut fields = content(record)?;
+        let mut fields = fields_without_hash(record)?;
         if let Some(ttl) = fields["MaxTokenTTL"].as_i64() {
             fields["MaxTokenTTL"] = GoDuration(ttl).to_string().into();
         }
@@ -97,36 +98,37 @@ impl Adoption<'_> {
         let key = acl_key(&method.tenancy(), &method.name.to_lowercase());
         let name = method.name.clone();
         if let Some(warning) = method_warning(&method) {
-            self.remark(&warning);
+            self.warn(&warning);
         }
-        let put = self.at(modify, |tx| acl::apply(tx, &AclCommand::AuthMethodPut(method)));
-        if self.has_taken(put, "auth method", &name) {
-            keep_creation(&mut self.store.acl_auth_methods, &key, create);
+        let result = self.write_at(modify, |tx| acl::apply(tx, &AclCommand::AuthMethodPut(method)));
+        if self.check_imported(result, "auth method", &name) {
+            set_create_index(&mut self.store.acl_auth_methods, &key, create);
         }
         Ok(())
     }
 
     pub(super) fn binding_rule(&mut self, record: &Value<'_>) -> Result<(), String> {
-        let rule: BindingRule = row(content(record)?)?;
+        let rule: BindingRule = row(fields_without_hash(record)?)?;
         let ((create, modify), key) = (rule.indexes(), acl_key(&rule.tenancy(), &rule.id));
         let id = rule.id.clone();
         if let Some(warning) = binding_rule_warning(&self.store, &rule) {
-            self.remark(&warning);
+            self.warn(&warning);
         }
-        let put = self
-            .at(modify, |tx| acl::apply(tx, &AclCommand::BindingRulePut { rule, create: true }));
-        if self.has_taken(put, "binding rule", &id) {
-            keep_creation(&mut self.store.acl_binding_rules, &key, create);
+        let result = self.write_at(modify, |tx| {
+            acl::apply(tx, &AclCommand::BindingRulePut { rule, create: true })
+        });
+        if self.check_imported(result, "binding rule", &id) {
+            set_create_index(&mut self.store.acl_binding_rules, &key, create);
         }
         Ok(())
     }
 
     pub(super) fn token(&mut self, record: &Value<'_>) -> Result<(), String> {
-        let mut fields = content(record)?;
+        let mut fields = fields_without_hash(record)?;
         let accessor = record.text("AccessorID");
         if accessor.is_empty() {
             // Legacy tokens grant nothing, and could not be deleted without an accessor ID.
-            *self.left_out.entry("tokens from before 1.4 without an accessor").or_default() += 1;
+            *self.skipped.entry("tokens from before 1.4 without an accessor").or_default() += 1;
             return Ok(());
         }
         if ["Partition", "Namespace"]
@@ -134,7 +136,7 @@ impl Adoption<'_> {
             .any(|field| !["", DEFAULT].contains(&record.text(field)))
         {
             // In the default namespace, their identities would refer to different services.
-            *self.left_out.entry("tokens of other namespaces or partitions").or_default() += 1;
+            *self.skipped.entry("tokens of other namespaces or partitions").or_default() += 1;
             return Ok(());
         }
         let mut roles: Vec<Link> = match fields["Roles"].take() {
@@ -148,14 +150,14 @@ impl Adoption<'_> {
         let secret = Secret::new(record.text("SecretID").to_owned());
         let number = |field| record.get(field).and_then(Value::number).unwrap_or_default();
         let mut grants: Grants = row(fields.clone())?;
-        known(&self.store.acl_policies, &mut grants.policies);
-        known(&self.store.acl_roles, &mut roles);
+        drop_dangling_links(&self.store.acl_policies, &mut grants.policies);
+        drop_dangling_links(&self.store.acl_roles, &mut roles);
         self.check_grants(&grants, "token", accessor);
         let role = |link: &Link| self.store.acl_roles.get(&acl_key(&Tenancy::default(), &link.id));
-        let of_roles = roles.iter().filter_map(role).map(|role| &role.grants);
-        if let Some(flattened) = scoped_grants::flattened(&grants, of_roles.collect()) {
+        let role_grants = roles.iter().filter_map(role).map(|role| &role.grants);
+        if let Some(flattened) = scoped_grants::flattened(&grants, role_grants.collect()) {
             (grants, roles) = (flattened, Vec::new());
-            self.remark(&format!("the roles of the token {accessor} were replaced by their contents: an identity or template is repeated with other datacenters, which would grant more here than in Consul"));
+            self.warn(&format!("the roles of the token {accessor} were replaced by their contents: an identity or template is repeated with other datacenters, which would grant more here than in Consul"));
         }
         let token = Token {
             name: record.text("Name").into(),
@@ -169,11 +171,11 @@ impl Adoption<'_> {
             ..Token::new(&Tenancy::default(), accessor.into(), secret)
         };
         let key = acl_key(&token.tenancy(), accessor);
-        let put = self.at(number("ModifyIndex"), |tx| {
+        let result = self.write_at(number("ModifyIndex"), |tx| {
             acl::apply(tx, &AclCommand::TokenPut { token, create: true })
         });
-        if self.has_taken(put, "token", accessor) {
-            keep_creation(&mut self.store.acl_tokens, &key, number("CreateIndex"));
+        if self.check_imported(result, "token", accessor) {
+            set_create_index(&mut self.store.acl_tokens, &key, number("CreateIndex"));
         }
         Ok(())
     }
@@ -183,26 +185,33 @@ impl Adoption<'_> {
         if record.text("Key") == BOOTSTRAP
             && let Some(index) = record.get("Value").and_then(Value::number)
         {
-            self.at(index, |tx| tx.put(|store| &mut store.acl_bootstrap, Key::of(&[]), index));
+            self.write_at(index, |tx| {
+                tx.put(|store| &mut store.acl_bootstrap, Key::of(&[]), index)
+            });
         }
     }
 
-    fn check_grants(&mut self, grants: &Grants, noun: &str, name: &str) {
+    fn check_grants(&mut self, grants: &Grants, type_name: &str, name: &str) {
         let invalid = grants.templated_policies.iter().find_map(|policy| policy.validate().err());
         for warning in invalid.map(|error| error.0).into_iter().chain(grants.warning()) {
-            self.remark(&format!("the {noun} {name}: {warning}"));
+            self.warn(&format!("the {type_name} {name}: {warning}"));
         }
     }
 
-    fn has_taken(&mut self, put: Result<Reply, Refusal>, noun: &str, name: &str) -> bool {
-        if let Err(refusal) = &put {
-            self.remark(&format!("left out: the {noun} {name}: {refusal}"));
+    fn check_imported(
+        &mut self,
+        result: Result<Reply, ApplyError>,
+        type_name: &str,
+        name: &str,
+    ) -> bool {
+        if let Err(error) = &result {
+            self.warn(&format!("left out: the {type_name} {name}: {error}"));
         }
-        put.is_ok()
+        result.is_ok()
     }
 }
 
 /// Drops links to deleted objects, which Consul stores but ignores.
-fn known<V>(table: &Table<V>, links: &mut Vec<Link>) {
+fn drop_dangling_links<V>(table: &Table<V>, links: &mut Vec<Link>) {
     links.retain(|link| table.get(&acl_key(&Tenancy::default(), &link.id)).is_some());
 }

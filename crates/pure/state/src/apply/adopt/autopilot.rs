@@ -3,13 +3,13 @@
 use model::{AutopilotConfig, Indexed};
 use syntax::duration::GoDuration;
 
-use super::{Adoption, fields, keep_creation, row};
-use crate::{Key, apply::autopilot, official::Value};
+use super::{SnapshotImport, fields, row, set_create_index};
+use crate::{Key, apply::autopilot, consul_snapshot::Value};
 
 /// Fields that Consul archives store as nanoseconds.
 const DURATIONS: [&str; 2] = ["LastContactThreshold", "ServerStabilizationTime"];
 
-impl Adoption<'_> {
+impl SnapshotImport<'_> {
     pub(super) fn autopilot(&mut self, record: &Value<'_>) -> Result<(), String> {
         let mut fields = fields(record)?;
         for name in DURATIONS {
@@ -18,8 +18,8 @@ impl Adoption<'_> {
         }
         let config: AutopilotConfig = row(fields)?;
         let (create, modify) = config.indexes();
-        self.at(modify, |tx| autopilot::put(tx, &config, None));
-        keep_creation(&mut self.store.autopilot, &Key::of(&[]), create);
+        self.write_at(modify, |tx| autopilot::put(tx, &config, None));
+        set_create_index(&mut self.store.autopilot, &Key::of(&[]), create);
         Ok(())
     }
 }

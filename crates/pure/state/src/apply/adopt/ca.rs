@@ -8,22 +8,22 @@ use model::{
     connect::{CaRoot, CaSettings, CaState},
 };
 
-use super::{Adoption, json, row};
+use super::{SnapshotImport, json, row};
 use crate::{
     Key,
-    official::{Value, kinds},
+    consul_snapshot::{Value, kinds},
 };
 
 /// Consul's CA records, which are combined into one row.
 #[derive(Default)]
-pub(super) struct Parts<'b> {
+pub(super) struct CaRecords<'b> {
     roots: Vec<Value<'b>>,
     /// Provider states, each with a root's private key. Some may belong to earlier configurations.
     keys: Vec<Value<'b>>,
     config: Option<Value<'b>>,
 }
 
-impl<'b> Parts<'b> {
+impl<'b> CaRecords<'b> {
     pub(super) fn add(&mut self, kind: u8, value: Value<'b>) {
         match kind {
             kinds::CA_ROOT => self.roots.push(value),
@@ -33,38 +33,38 @@ impl<'b> Parts<'b> {
     }
 }
 
-impl Adoption<'_> {
+impl SnapshotImport<'_> {
     /// Assembles the CA. If its private key is missing, records a warning and leaves the cluster to
     /// create a new CA.
-    pub(super) fn take_ca(&mut self) {
-        let Parts { roots, keys, config } = std::mem::take(&mut self.ca);
+    pub(super) fn import_ca(&mut self) {
+        let CaRecords { roots, keys, config } = std::mem::take(&mut self.ca);
         let Some(config) = config else {
             if !roots.is_empty() {
-                self.remark_new_ca("the archive has CA roots, but no CA configuration");
+                self.warn_new_ca("the archive has CA roots, but no CA configuration");
             }
             return;
         };
-        let mut known: Vec<CaRoot> = Vec::new();
+        let mut parsed_roots: Vec<CaRoot> = Vec::new();
         for root in &roots {
             match row(json(root)) {
-                Ok(root) => known.push(root),
-                Err(why) => {
-                    self.remark(&format!("left out: the CA root {}: {why}", root.text("ID")));
+                Ok(root) => parsed_roots.push(root),
+                Err(reason) => {
+                    self.warn(&format!("left out: the CA root {}: {reason}", root.text("ID")));
                 }
             }
         }
-        let active = known.iter().find(|root| root.active);
-        let is_of_active = |key: &&Value<'_>| {
+        let active = parsed_roots.iter().find(|root| root.active);
+        let matches_active_root = |key: &&Value<'_>| {
             active.is_some_and(|root| key.text("RootCert").trim() == root.root_cert.trim())
                 && !key.text("PrivateKey").is_empty()
         };
         // In a secondary datacenter the root is the primary's, and the key is the intermediate's.
         let is_secondary = |key: &&Value<'_>| !key.text("IntermediateCert").is_empty();
         let (secondary, primary): (Vec<_>, Vec<_>) =
-            keys.iter().filter(is_of_active).partition(is_secondary);
+            keys.iter().filter(matches_active_root).partition(is_secondary);
         let Some(key) = primary.first().map(|key| key.text("PrivateKey")) else {
             let provider = config.text("Provider");
-            self.remark_new_ca(&match secondary.is_empty() {
+            self.warn_new_ca(&match secondary.is_empty() {
                 true => format!("the key of the CA is not in the archive (provider \"{provider}\")"),
                 false => "the archive is of a secondary datacenter, and the key of its CA root is in the primary one".to_owned(),
             });
@@ -76,7 +76,7 @@ impl Adoption<'_> {
         };
         let settings = config.get("Config").map(json).unwrap_or_default();
         if settings.is_object() && CaSettings::read("", &settings).is_err() {
-            self.remark(
+            self.warn(
                 "changed: the CA configuration is not valid in this release, so the defaults apply; review it with consul connect ca get-config",
             );
         }
@@ -86,15 +86,15 @@ impl Adoption<'_> {
             cluster_id: config.text("ClusterID").to_owned(),
             private_key: Secret::new(key.to_owned()),
             retired: roots.iter().filter_map(retired).collect(),
-            roots: known,
+            roots: parsed_roots,
             config: settings,
             create_index: number("CreateIndex"),
         };
         let modify = number("ModifyIndex");
-        self.at(modify, |tx| tx.put(|store| &mut store.ca, Key::of(&[]), ca));
+        self.write_at(modify, |tx| tx.put(|store| &mut store.ca, Key::of(&[]), ca));
     }
 
-    fn remark_new_ca(&mut self, reason: &str) {
-        self.remark(&format!("{reason}: this cluster has a new CA, and peers need new tokens"));
+    fn warn_new_ca(&mut self, reason: &str) {
+        self.warn(&format!("{reason}: this cluster has a new CA, and peers need new tokens"));
     }
 }

@@ -3,43 +3,43 @@
 use model::{HealthCheck, Indexed, KvEntry, Node, NodeService, Scope, Session, tenancy::DEFAULT};
 use serde_json::Value as Json;
 
-use super::{Adoption, fields, json, keep_creation, row};
+use super::{SnapshotImport, fields, json, row, set_create_index};
 use crate::{
     apply::{catalog, kv, session},
+    consul_snapshot::Value,
     keys::{check_key, kv_key, node_key, service_key, session_key},
-    official::Value,
 };
 
-impl Adoption<'_> {
+impl SnapshotImport<'_> {
     /// Imports a node, or one service or check on it. Every such record repeats the node's fields.
     pub(super) fn register(&mut self, record: &Value<'_>) -> Result<(), String> {
         let scope = Scope::peer(DEFAULT, record.text("PeerName"));
         let name = record.text("Node");
-        let there = |field| record.get(field).filter(|value| **value != Value::Nil);
-        if let Some(service) = there("Service") {
+        let non_nil = |field| record.get(field).filter(|value| **value != Value::Nil);
+        if let Some(service) = non_nil("Service") {
             let service: NodeService = row(json(service))?;
             let (create, modify) = service.indexes();
             let key = service_key(&scope, name, &service.namespace, &service.id);
-            self.at(modify, |tx| catalog::put_service(tx, &scope, name, service));
-            keep_creation(&mut self.store.services, &key, create);
-        } else if let Some(check) = there("Check") {
+            self.write_at(modify, |tx| catalog::put_service(tx, &scope, name, service));
+            set_create_index(&mut self.store.services, &key, create);
+        } else if let Some(check) = non_nil("Check") {
             let mut fields = fields(check)?;
             if let Some(definition) = fields.get_mut("Definition") {
-                *definition = definition_of(definition);
+                *definition = convert_definition(definition);
             }
             let check: HealthCheck = row(fields)?;
             let (create, modify) = check.indexes();
             let key = check_key(&scope, name, &check.namespace, &check.check_id);
-            let put = self.at(modify, |tx| catalog::put_check(tx, &scope, name, check));
-            put.map_err(|refusal| refusal.to_string())?;
-            keep_creation(&mut self.store.checks, &key, create);
+            let result = self.write_at(modify, |tx| catalog::put_check(tx, &scope, name, check));
+            result.map_err(|error| error.to_string())?;
+            set_create_index(&mut self.store.checks, &key, create);
         } else {
             let mut fields = fields(record)?;
             fields["Meta"] = fields["NodeMeta"].take();
             let node: Node = row(fields)?;
             let ((create, modify), key) = (node.indexes(), node_key(&scope, name));
-            self.at(modify, |tx| catalog::put_node(tx, &scope, node));
-            keep_creation(&mut self.store.nodes, &key, create);
+            self.write_at(modify, |tx| catalog::put_node(tx, &scope, node));
+            set_create_index(&mut self.store.nodes, &key, create);
         }
         Ok(())
     }
@@ -48,8 +48,8 @@ impl Adoption<'_> {
         let session: Session = row(json(record))?;
         let (create, modify) = session.indexes();
         let key = session_key(&session.tenancy(), &session.id);
-        self.at(modify, |tx| session::begin_session(tx, &session));
-        keep_creation(&mut self.store.sessions, &key, create);
+        self.write_at(modify, |tx| session::insert_session(tx, &session));
+        set_create_index(&mut self.store.sessions, &key, create);
         Ok(())
     }
 
@@ -60,17 +60,17 @@ impl Adoption<'_> {
         let mut entry: KvEntry = row(fields)?;
         entry.value = record.get("Value").and_then(Value::bytes).unwrap_or_default().to_vec();
         let ((create, modify), key) = (entry.indexes(), kv_key(&entry.tenancy(), &entry.key));
-        self.at(modify, |tx| kv::put_entry(tx, entry));
-        keep_creation(&mut self.store.kv, &key, create);
+        self.write_at(modify, |tx| kv::put_entry(tx, entry));
+        set_create_index(&mut self.store.kv, &key, create);
         Ok(())
     }
 }
 
 /// Converts a check definition to its API form: unset fields are omitted and durations are strings.
-fn definition_of(stored: &Json) -> Json {
+fn convert_definition(stored: &Json) -> Json {
     let fields = stored.as_object().into_iter().flatten();
     let set = fields.filter_map(|(name, value)| {
-        let shown = match value {
+        let converted = match value {
             Json::Number(nanos)
                 if ["Interval", "Timeout", "TTL", "DeregisterCriticalServiceAfter"]
                     .contains(&&**name) =>
@@ -84,7 +84,7 @@ fn definition_of(stored: &Json) -> Json {
             Json::String(text) if text.is_empty() => return None,
             other => other.clone(),
         };
-        Some((name.clone(), shown))
+        Some((name.clone(), converted))
     });
     Json::Object(set.collect())
 }

@@ -3,10 +3,10 @@
 use model::{ConfigEntry, Tenancy, intention};
 use serde_json::Value as Json;
 
-use super::{Adoption, fields, keep_creation};
+use super::{SnapshotImport, fields, set_create_index};
 use crate::{
+    consul_snapshot::{Value, kinds},
     keys::config_key,
-    official::{Value, kinds},
 };
 
 /// Kinds that servers derive from other entries, and that are therefore not imported.
@@ -16,7 +16,7 @@ const DERIVED: [&str; 1] = ["bound-api-gateway"];
 /// strings are significant in them.
 const USER_MAPS: [&str; 6] = ["Meta", "LegacyMeta", "Config", "Arguments", "Add", "Set"];
 
-impl Adoption<'_> {
+impl SnapshotImport<'_> {
     /// Imports a config entry. The record is a byte string of two values: the kind, and a request
     /// whose entry may itself be a nested byte string.
     pub(super) fn config_entry(&mut self, record: &Value<'_>) -> Result<(), String> {
@@ -39,7 +39,7 @@ impl Adoption<'_> {
         let number = |field| entry.get(field).and_then(Value::number).unwrap_or_default();
         let (create, modify) = (number("CreateIndex"), number("ModifyIndex"));
         let mut fields = fields(&entry)?;
-        drop_empty_texts(&mut fields);
+        drop_empty_strings(&mut fields);
         fields["Kind"] = kind.into();
         if kind == "proxy-defaults"
             && let Some(fields) = fields.as_object_mut()
@@ -51,48 +51,49 @@ impl Adoption<'_> {
             Ok(decoded) => decoded,
             Err(error) => {
                 let name = entry.text("Name");
-                self.remark(&format!("left out: the config entry {kind}/{name}: {error}"));
+                self.warn(&format!("left out: the config entry {kind}/{name}: {error}"));
                 return Ok(());
             }
         };
         // Only servers may write a gateway's status, so it is decoded separately.
         if let Ok(stored) = serde_json::from_value::<ConfigEntry>(fields) {
-            decoded.keep_status_of(&stored);
+            decoded.copy_status_from(&stored);
         }
         decoded.set_tenancy(&Tenancy::default());
         // Keep the entry even if it fails current validation.
         if let Err(error) = normalise(&mut decoded) {
             let name = decoded.name();
-            self.remark(&format!("the config entry {kind}/{name} breaks a rule: {error}"));
+            self.warn(&format!("the config entry {kind}/{name} breaks a rule: {error}"));
         }
         let key = config_key(&Tenancy::default(), kind, decoded.name());
-        self.at(modify, |tx| tx.put_row(|store| &mut store.config, key.clone(), decoded));
-        keep_creation(&mut self.store.config, &key, create);
+        self.write_at(modify, |tx| tx.put_row(|store| &mut store.config, key.clone(), decoded));
+        set_create_index(&mut self.store.config, &key, create);
         Ok(())
     }
 }
 
 fn normalise(entry: &mut ConfigEntry) -> Result<(), String> {
     if let ConfigEntry::ServiceIntentions(intentions) = entry {
-        let kept = intention::normalised(intentions.clone()).map_err(|error| error.to_string())?;
-        *intentions = kept;
+        let normalised =
+            intention::normalised(intentions.clone()).map_err(|error| error.to_string())?;
+        *intentions = normalised;
         return Ok(());
     }
     entry.normalise().map_err(|error| error.to_string())
 }
 
 /// Removes empty strings: Consul stores every field, including some that may not be written.
-fn drop_empty_texts(value: &mut Json) {
+fn drop_empty_strings(value: &mut Json) {
     match value {
         Json::Object(fields) => {
             fields.retain(|_, value| value != "");
             for (name, value) in fields {
                 if !USER_MAPS.contains(&name.as_str()) {
-                    drop_empty_texts(value);
+                    drop_empty_strings(value);
                 }
             }
         }
-        Json::Array(items) => items.iter_mut().for_each(drop_empty_texts),
+        Json::Array(items) => items.iter_mut().for_each(drop_empty_strings),
         _ => {}
     }
 }

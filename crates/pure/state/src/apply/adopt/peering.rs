@@ -7,12 +7,12 @@ use model::{
     tenancy::{DEFAULT, default_name},
 };
 
-use super::{Adoption, keep_creation};
+use super::{SnapshotImport, set_create_index};
 use crate::{
     Key,
     apply::peering,
+    consul_snapshot::{Message, Value},
     keys::peering_key,
-    official::{Message, Value},
 };
 
 fn message<'b>(record: &Value<'b>) -> Result<Message<'b>, String> {
@@ -24,7 +24,7 @@ fn owned(texts: &mut dyn Iterator<Item = &str>) -> Vec<Str> {
     texts.map(Str::from).collect()
 }
 
-impl Adoption<'_> {
+impl SnapshotImport<'_> {
     pub(super) fn peering(&mut self, record: &Value<'_>) -> Result<(), String> {
         let row = message(record)?;
         let damaged = |_| "it is damaged".to_owned();
@@ -62,8 +62,8 @@ impl Adoption<'_> {
         let key = peering_key(DEFAULT, &peering.name);
         let manual_addresses = owned(&mut row.texts(18));
         let row = StoredPeering { peering, manual_addresses, live: None };
-        self.at(modify, |tx| peering::put_peering(tx, row));
-        keep_creation(&mut self.store.peerings, &key, create);
+        self.write_at(modify, |tx| peering::put_peering(tx, row));
+        set_create_index(&mut self.store.peerings, &key, create);
         Ok(())
     }
 
@@ -80,8 +80,10 @@ impl Adoption<'_> {
             create_index: 0,
             modify_index: 0,
         };
-        self.at(modify, |tx| tx.put_row(|store| &mut store.trust_bundles, key.clone(), bundle));
-        keep_creation(&mut self.store.trust_bundles, &key, create);
+        self.write_at(modify, |tx| {
+            tx.put_row(|store| &mut store.trust_bundles, key.clone(), bundle)
+        });
+        set_create_index(&mut self.store.trust_bundles, &key, create);
         Ok(())
     }
 
@@ -96,7 +98,9 @@ impl Adoption<'_> {
             pending: secret(stream.text(2)),
         };
         let index = self.store.index;
-        self.at(index, |tx| tx.put(|store| &mut store.secrets, Key::of(&[row.text(1)]), secrets));
+        self.write_at(index, |tx| {
+            tx.put(|store| &mut store.secrets, Key::of(&[row.text(1)]), secrets)
+        });
         Ok(())
     }
 }

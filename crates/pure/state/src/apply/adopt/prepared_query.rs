@@ -1,27 +1,27 @@
 //! Imports prepared queries and network coordinates.
 
-use model::{NodeCoordinate, PreparedQuery, shown, tenancy::default_name};
+use model::{NodeCoordinate, PreparedQuery, sanitize_name, tenancy::default_name};
 
-use super::{Adoption, fields, json, keep_creation, row};
+use super::{SnapshotImport, fields, json, row, set_create_index};
 use crate::{
     apply::{coordinates, prepared_query},
+    consul_snapshot::Value,
     keys::query_key,
-    official::Value,
 };
 
-impl Adoption<'_> {
+impl SnapshotImport<'_> {
     /// Imports a prepared query, even if it fails current validation.
     pub(super) fn prepared_query(&mut self, record: &Value<'_>) -> Result<(), String> {
         let query: PreparedQuery = row(fields(record)?)?;
         if let Err(error) = query.validate() {
             // An unnamed query is protected only by its ID, so the ID is not shown.
-            let name = shown(&query.name);
-            self.remark(&format!("the prepared query \"{name}\" is invalid here and may fail until it is updated: {error}"));
+            let name = sanitize_name(&query.name);
+            self.warn(&format!("the prepared query \"{name}\" is invalid here and may fail until it is updated: {error}"));
         }
         let key = query_key(&query.partition, &query.id);
         let (create, modify) = (query.create_index, query.modify_index);
-        self.at(modify, |tx| prepared_query::put_prepared_query(tx, &query));
-        keep_creation(&mut self.store.prepared_queries, &key, create);
+        self.write_at(modify, |tx| prepared_query::put_prepared_query(tx, &query));
+        set_create_index(&mut self.store.prepared_queries, &key, create);
         Ok(())
     }
 
@@ -29,9 +29,9 @@ impl Adoption<'_> {
     pub(super) fn coordinates(&mut self, record: &Value<'_>) -> Result<(), String> {
         let rows: Vec<NodeCoordinate> = row(json(record))?;
         let usable = rows.into_iter().filter(|row| row.coord.validate().is_ok());
-        let ours = usable.map(|row| NodeCoordinate { partition: default_name(), ..row });
-        let last = self.last;
-        self.at(last, |tx| ours.for_each(|row| coordinates::put_coordinate(tx, row)));
+        let coordinates = usable.map(|row| NodeCoordinate { partition: default_name(), ..row });
+        let last = self.last_index;
+        self.write_at(last, |tx| coordinates.for_each(|row| coordinates::put_coordinate(tx, row)));
         Ok(())
     }
 }

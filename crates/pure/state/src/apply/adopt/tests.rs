@@ -5,7 +5,7 @@ mod reported;
 use model::Tenancy;
 
 use super::adopt;
-use crate::{Archive, ArchiveError, official::kinds, query};
+use crate::{Archive, ArchiveError, consul_snapshot::kinds, query};
 
 const ARCHIVES: [&[u8]; 4] = [
     include_bytes!("../../../tests/archives/1.16-accepts.snap"),
@@ -28,7 +28,10 @@ fn imports_archives_of_several_consul_releases() {
             assert!(store.peering_secrets(&row.peering.id).is_some());
         }
         let left_out = "left out, as this release has no place for them: ";
-        assert!(restored.remarks.iter().all(|said| said.starts_with(left_out)), "{restored:?}");
+        assert!(
+            restored.warnings.iter().all(|warning| warning.starts_with(left_out)),
+            "{restored:?}"
+        );
     }
 }
 
@@ -65,7 +68,11 @@ fn skips_token_without_accessor() {
     let restored = adopt(1, &state).unwrap();
     assert!(restored.store.acl_token("anonymous", model::Timestamp(0)).is_none());
     let text = ": 1 tokens from before 1.4 without an accessor";
-    assert!(restored.remarks.iter().any(|said| said.ends_with(text)), "{:?}", restored.remarks);
+    assert!(
+        restored.warnings.iter().any(|warning| warning.ends_with(text)),
+        "{:?}",
+        restored.warnings
+    );
 }
 
 #[test]

@@ -3,8 +3,8 @@
 
 use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
 
-use super::Adoption;
-use crate::official::{Value, kinds};
+use super::SnapshotImport;
+use crate::consul_snapshot::{Value, kinds};
 
 /// Maximum length of a name in a warning, in bytes before escaping.
 const MAX_NAME_BYTES: usize = 256;
@@ -35,7 +35,7 @@ const fn names(kind: u8) -> Option<&'static [(&'static str, &'static [&'static s
     })
 }
 
-impl Adoption<'_> {
+impl SnapshotImport<'_> {
     /// Returns `true` if the row can be restored. A row whose name is not UTF-8 is skipped, because
     /// repairing the name would change its identity. Elsewhere invalid bytes become U+FFFD, as in
     /// Consul's JSON API. Both cases are reported.
@@ -43,18 +43,18 @@ impl Adoption<'_> {
         let Some(names) = names(kind) else { return true };
         let Some(field) = row.field_with_invalid_text() else { return true };
         let (mut described, mut has_valid_name) = (Vec::new(), true);
-        for (noun, path) in names {
+        for (type_name, path) in names {
             let name = path.iter().try_fold(row, |value, field| value.get(field));
             if let Some(name) = name.and_then(Value::bytes).filter(|name| !name.is_empty()) {
                 has_valid_name &= std::str::from_utf8(name).is_ok();
-                described.push(format!("{noun} {}", percent_encoded(name)));
+                described.push(format!("{type_name} {}", percent_encoded(name)));
             }
         }
         let row = match described.is_empty() {
             true => format!("{} row", kinds::name(kind)),
             false => described.join(" of "),
         };
-        self.remark(&match has_valid_name {
+        self.warn(&match has_valid_name {
             true => format!(
                 "changed: the {row}: bytes of {} that are not UTF-8 were replaced",
                 percent_encoded(field)

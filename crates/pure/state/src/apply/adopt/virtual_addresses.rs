@@ -6,10 +6,10 @@ use model::{
     tenancy::{DEFAULT, default_name},
 };
 
-use super::{Adoption, json};
-use crate::{apply::virtual_addresses, official::Value};
+use super::{SnapshotImport, json};
+use crate::{apply::virtual_addresses, consul_snapshot::Value};
 
-impl Adoption<'_> {
+impl SnapshotImport<'_> {
     pub(super) fn virtual_address(&mut self, record: &Value<'_>) -> Result<(), String> {
         let service = record.get("Service").ok_or("it names no service")?;
         let name = service.get("ServiceName").map_or("", |name| name.text("Name"));
@@ -33,7 +33,9 @@ impl Adoption<'_> {
             create_index: index("CreateIndex"),
             modify_index: index("ModifyIndex"),
         };
-        self.at(index("ModifyIndex"), |tx| virtual_addresses::keep_virtual_address(tx, row));
+        self.write_at(index("ModifyIndex"), |tx| {
+            virtual_addresses::import_virtual_address(tx, row)
+        });
         Ok(())
     }
 }

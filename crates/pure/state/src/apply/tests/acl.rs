@@ -8,13 +8,13 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::{
-    AclCommand, AclRefusal, Refusal,
+    AclApplyError, AclCommand, ApplyError,
     query::{self, TokenFilter},
 };
 
 fn run(store: &mut Store, command: AclCommand) -> Result<(), String> {
     let accepted = apply(store, Command::Acl(command)).reply.accepted();
-    accepted.map(|_| ()).map_err(|refusal| refusal.to_string())
+    accepted.map(|_| ()).map_err(|error| error.to_string())
 }
 
 fn policy(id: &str, name: &str, rules: &str) -> Policy {
@@ -48,11 +48,11 @@ fn tokens(store: &Store) -> Vec<Arc<Token>> {
     store.query(&query)
 }
 
-fn texts(store: &Store, accessor: &str, datacenter: &str) -> Vec<String> {
+fn effective_rules(store: &Store, accessor: &str, datacenter: &str) -> Vec<String> {
     let query = query::TokenGetExpanded { tenancy: Tenancy::default(), accessor: accessor.into() };
     let Some(found) = store.query(&query) else { panic!("{accessor}") };
-    let holding = found.policies.iter().filter(|policy| policy.holds_in(datacenter));
-    holding.map(|policy| policy.rules.to_string()).collect()
+    let applicable = found.policies.iter().filter(|policy| policy.applies_in(datacenter));
+    applicable.map(|policy| policy.rules.to_string()).collect()
 }
 
 #[test]
@@ -72,8 +72,10 @@ fn names_are_unique_and_released_on_rename() {
         ..Role::new(&Tenancy::default())
     };
     assert_eq!(run(&mut store, AclCommand::RolePut { role: role("1", "a"), create: true }), Ok(()));
-    let twin = AclCommand::RolePut { role: role("2", "a"), create: true };
-    assert!(run(&mut store, twin).unwrap_err().contains("A Role with Name \"a\" already exists"));
+    let duplicate = AclCommand::RolePut { role: role("2", "a"), create: true };
+    assert!(
+        run(&mut store, duplicate).unwrap_err().contains("A Role with Name \"a\" already exists")
+    );
 }
 
 #[test]
@@ -110,15 +112,17 @@ fn permissions_combine_policies_roles_and_identities_by_datacenter() {
     token.grants.service_identities =
         vec![ServiceIdentity { service_name: "web".into(), datacenters: Vec::new() }];
     put_token(&mut store, token).unwrap();
-    let here = texts(&store, "a", "dc1");
+    let local_rules = effective_rules(&store, "a", "dc1");
     assert!(
-        here.len() == 2 && here[0].contains("service \"web\"") && here[1] == "near",
-        "{here:?}"
+        local_rules.len() == 2
+            && local_rules[0].contains("service \"web\"")
+            && local_rules[1] == "near",
+        "{local_rules:?}"
     );
-    assert_eq!(texts(&store, "a", "dc2").len(), 4);
+    assert_eq!(effective_rules(&store, "a", "dc2").len(), 4);
     run(&mut store, AclCommand::RoleDelete { tenancy: Tenancy::default(), id: "r".into() })
         .unwrap();
-    assert_eq!(texts(&store, "a", "dc1").len(), 1);
+    assert_eq!(effective_rules(&store, "a", "dc1").len(), 1);
 }
 
 /// acl/A-39
@@ -131,9 +135,9 @@ fn accessor_and_secret_ids_are_distinct_and_jointly_unique() {
     assert!(store.acl_token_by_accessor("sa", now).is_none());
     let taken = put_token(&mut store, token("sa", &[])).unwrap_err();
     assert_eq!(taken, "Invalid Token: AccessorID is already in use");
-    let mut thief = token("b", &[]);
-    thief.secret_id = Secret::new("a".to_owned());
-    let taken = put_token(&mut store, thief).unwrap_err();
+    let mut colliding = token("b", &[]);
+    colliding.secret_id = Secret::new("a".to_owned());
+    let taken = put_token(&mut store, colliding).unwrap_err();
     assert_eq!(taken, "Invalid Token: SecretID is already in use");
     assert!(store.acl_token_by_accessor("b", now).is_none(), "the rejected token was stored");
 }
@@ -147,8 +151,8 @@ fn bootstrap_succeeds_once_or_with_reset_index() {
     let index = store.index();
     assert!(store.acl_is_bootstrapped());
     for reset in [None, Some(index + 1)] {
-        let refused = apply(&mut store, Command::Acl(bootstrap("b", reset))).reply.accepted();
-        assert_eq!(refused, Err(Refusal::Acl(AclRefusal::Bootstrapped(index))));
+        let rejected = apply(&mut store, Command::Acl(bootstrap("b", reset))).reply.accepted();
+        assert_eq!(rejected, Err(ApplyError::Acl(AclApplyError::Bootstrapped(index))));
     }
     run(&mut store, bootstrap("b", Some(index))).unwrap();
     assert!(run(&mut store, bootstrap("c", Some(index))).is_err(), "a reset index works only once");
@@ -159,22 +163,25 @@ fn bootstrap_succeeds_once_or_with_reset_index() {
 #[test]
 fn expired_tokens_are_removed_in_order() {
     let mut store = Store::default();
-    let ending = |accessor, seconds: i64| Token {
+    let expiring = |accessor, seconds: i64| Token {
         expiration_time: Some(Timestamp(seconds * 1_000_000_000)),
         ..token(accessor, &[])
     };
     // The test clock advances one second per command.
-    put_token(&mut store, ending("late", 1_000)).unwrap();
-    put_token(&mut store, ending("soon", 5)).unwrap();
+    put_token(&mut store, expiring("late", 1_000)).unwrap();
+    put_token(&mut store, expiring("soon", 5)).unwrap();
     put_token(&mut store, token("never", &[])).unwrap();
-    assert_eq!(store.next_acl_token_end(), Some(Timestamp(5_000_000_000)));
+    assert_eq!(store.next_acl_token_expiration(), Some(Timestamp(5_000_000_000)));
     assert!(store.acl_token("ssoon", Timestamp(4_999_999_999)).is_some());
-    assert!(store.acl_token("ssoon", Timestamp(5_000_000_000)).is_none(), "a token is invalid from its expiration time");
-    let change = AclCommand::TokenPut { token: ending("soon", 5), create: false };
+    assert!(
+        store.acl_token("ssoon", Timestamp(5_000_000_000)).is_none(),
+        "a token is invalid from its expiration time"
+    );
+    let change = AclCommand::TokenPut { token: expiring("soon", 5), create: false };
     assert_eq!(run(&mut store, change).unwrap_err(), "Cannot find token \"soon\"");
     run(&mut store, AclCommand::Expire).unwrap();
     assert_eq!(tokens(&store).len(), 2);
-    assert_eq!(store.next_acl_token_end(), Some(Timestamp(1_000_000_000_000)));
+    assert_eq!(store.next_acl_token_expiration(), Some(Timestamp(1_000_000_000_000)));
     put_token(&mut store, token("soon", &[])).unwrap();
 }
 
@@ -188,9 +195,9 @@ fn expired_tokens_are_removed_in_batches() {
         put_token(&mut store, token).unwrap();
     }
     let expire = Command::Acl(AclCommand::Expire);
-    for (has_more, left) in [(true, 4), (false, 0)] {
+    for (has_more, remaining) in [(true, 4), (false, 0)] {
         assert_eq!(apply(&mut store, expire.clone()).reply, Reply::Bool(has_more));
-        assert_eq!(tokens(&store).len(), left);
+        assert_eq!(tokens(&store).len(), remaining);
     }
 }
 
@@ -202,8 +209,8 @@ fn rejects_login_without_permissions() {
         let roles = roles.to_vec();
         Token { auth_method: "m".into(), roles, ..token("a", &[link("", "absent")]) }
     };
-    let refused = put_token(&mut store, login(&[link("", "absent")]));
-    assert_eq!((refused.unwrap_err(), tokens(&store).len()), ("Permission denied".into(), 0));
+    let rejected = put_token(&mut store, login(&[link("", "absent")]));
+    assert_eq!((rejected.unwrap_err(), tokens(&store).len()), ("Permission denied".into(), 0));
     let role = Role { id: "r".into(), name: "r".into(), ..Role::new(&Tenancy::default()) };
     run(&mut store, AclCommand::RolePut { role, create: true }).unwrap();
     put_token(&mut store, login(&[link("", "absent"), link("", "r")])).unwrap();
@@ -219,12 +226,12 @@ fn rejects_deleting_anonymous_or_own_token() {
     let delete = |accessor: &str, secret: &str| AclCommand::TokenDelete {
         tenancy: Tenancy::default(),
         accessor: accessor.into(),
-        asked_with: Some(model::acl::fingerprint(secret)),
+        caller_fingerprint: Some(model::acl::fingerprint(secret)),
     };
     let anonymous = run(&mut store, delete(model::acl::ANONYMOUS_ACCESSOR, "sa")).unwrap_err();
     assert_eq!(anonymous, "Delete operation not permitted on the anonymous token");
-    let own = run(&mut store, delete("a", "sa")).unwrap_err();
-    assert_eq!(own, "Deletion of the request's authorization token is not permitted");
+    let self_delete = run(&mut store, delete("a", "sa")).unwrap_err();
+    assert_eq!(self_delete, "Deletion of the request's authorization token is not permitted");
     assert_eq!(run(&mut store, delete("a", "sb")), Ok(()));
     assert_eq!(run(&mut store, delete("a", "sb")).unwrap_err(), "ACL not found");
 }
@@ -234,12 +241,12 @@ fn rejects_deleting_anonymous_or_own_token() {
 fn deleting_auth_method_deletes_its_rules_and_tokens() {
     use model::acl::{AuthMethod, BindingRule};
     let mut store = Store::default();
-    let place = Tenancy::default();
-    let method = |name: &str| AuthMethod { name: name.into(), ..AuthMethod::new(&place) };
+    let tenancy = Tenancy::default();
+    let method = |name: &str| AuthMethod { name: name.into(), ..AuthMethod::new(&tenancy) };
     for name in ["m", "other"] {
         run(&mut store, AclCommand::AuthMethodPut(method(name))).unwrap();
         let rule =
-            BindingRule { id: name.into(), auth_method: name.into(), ..BindingRule::new(&place) };
+            BindingRule { id: name.into(), auth_method: name.into(), ..BindingRule::new(&tenancy) };
         run(&mut store, AclCommand::BindingRulePut { rule, create: true }).unwrap();
         let mut token = Token { auth_method: name.into(), ..token(name, &[]) };
         assert_eq!(put_token(&mut store, token.clone()).unwrap_err(), "Permission denied");
@@ -249,18 +256,20 @@ fn deleting_auth_method_deletes_its_rules_and_tokens() {
     }
     // A different casing updates the same method, which keeps its rules and tokens.
     run(&mut store, AclCommand::AuthMethodPut(method("M"))).unwrap();
-    let rule = BindingRule { id: "m2".into(), auth_method: "M".into(), ..BindingRule::new(&place) };
+    let rule =
+        BindingRule { id: "m2".into(), auth_method: "M".into(), ..BindingRule::new(&tenancy) };
     run(&mut store, AclCommand::BindingRulePut { rule, create: true }).unwrap();
     put_token(&mut store, token("made", &[])).unwrap();
     let logout = |accessor: &str| AclCommand::Logout {
         secret: model::acl::fingerprint(&format!("s{accessor}")),
     };
     assert!(run(&mut store, logout("made")).unwrap_err().contains("wasn't created via login"));
-    run(&mut store, AclCommand::AuthMethodDelete { tenancy: place.clone(), name: "m".into() })
+    run(&mut store, AclCommand::AuthMethodDelete { tenancy: tenancy.clone(), name: "m".into() })
         .unwrap();
-    let left: Vec<_> = tokens(&store).iter().map(|token| token.accessor_id.to_string()).collect();
-    assert_eq!(left, ["made", "other"]);
-    let rules = query::BindingRuleList { tenancy: place, method: "".into() };
+    let remaining: Vec<_> =
+        tokens(&store).iter().map(|token| token.accessor_id.to_string()).collect();
+    assert_eq!(remaining, ["made", "other"]);
+    let rules = query::BindingRuleList { tenancy, method: "".into() };
     let rules = store.query(&rules);
     assert_eq!(rules.len(), 1);
     assert_eq!(run(&mut store, logout("other")), Ok(()));
@@ -291,7 +300,7 @@ proptest! {
         steps in prop::collection::vec(step(), 0..40),
     ) {
         let mut store = Store::default();
-        let place = Tenancy::default();
+        let tenancy = Tenancy::default();
         let mut policies = std::collections::BTreeSet::new();
         for step in steps {
             match step {
@@ -301,7 +310,7 @@ proptest! {
                 }
                 Step::DropPolicy(id) => {
                     policies.remove(&id.to_string());
-                    let (tenancy, id) = (place.clone(), id.to_string().into());
+                    let (tenancy, id) = (tenancy.clone(), id.to_string().into());
                     let _ = run(&mut store, AclCommand::PolicyDelete { tenancy, id });
                 }
                 Step::Token(accessor, secret, policy) => {
@@ -310,8 +319,8 @@ proptest! {
                     let _ = put_token(&mut store, token);
                 }
                 Step::DropToken(id) => {
-                    let (tenancy, accessor) = (place.clone(), id.to_string().into());
-                    let command = AclCommand::TokenDelete { tenancy, accessor, asked_with: None };
+                    let (tenancy, accessor) = (tenancy.clone(), id.to_string().into());
+                    let command = AclCommand::TokenDelete { tenancy, accessor, caller_fingerprint: None };
                     let _ = run(&mut store, command);
                 }
             }

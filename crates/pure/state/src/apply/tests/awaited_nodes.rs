@@ -24,7 +24,7 @@ fn register_member(node: &str, service: &str, status: &str) -> Command {
 }
 
 /// Applies a command at log time `now`.
-fn at(store: &mut Store, now: u64, command: Command) -> Reply {
+fn apply_at(store: &mut Store, now: u64, command: Command) -> Reply {
     let index = next_index(store);
     let request_id = RequestId(index, 2);
     store.apply(index, &Envelope { format: crate::FORMAT, now, request_id, command }).reply
@@ -47,15 +47,17 @@ fn restored(node_grace: u64) -> Store {
     assert_eq!(apply(&mut old, Command::SessionCreate(session)).reply, Reply::Done);
     let lock = json!({"KvAcquire": {"entry": {"Key": "lock", "Session": "s"}}});
     assert_eq!(apply(&mut old, command(lock)).reply, Reply::Bool(true));
-    let Command::Register(own) = register_member("server", "consul", "passing") else { panic!() };
-    assert_eq!(restore::replace_servers(&mut old, own), 2);
+    let Command::Register(registration) = register_member("server", "consul", "passing") else {
+        panic!()
+    };
+    assert_eq!(restore::replace_servers(&mut old, registration), 2);
 
     let mut store = Store::default();
     let bytes = Secret::new(pack_for_log(&old).unwrap().into());
     let part = Command::RestorePart { restore: "r".into(), number: 0, bytes };
-    assert_eq!(at(&mut store, 100 * HOUR, part), Reply::Done);
+    assert_eq!(apply_at(&mut store, 100 * HOUR, part), Reply::Done);
     let last = Command::Restore { restore: "r".into(), parts: 1, node_grace };
-    assert!(matches!(at(&mut store, 100 * HOUR, last), Reply::Index(_)));
+    assert!(matches!(apply_at(&mut store, 100 * HOUR, last), Reply::Index(_)));
     store
 }
 
@@ -83,9 +85,9 @@ fn awaited_nodes_are_kept_until_grace_period_ends() {
     let mut store = restored(NODE_GRACE);
     assert_eq!(nodes(&store), ["One".into(), "outside".into(), "server".into(), Str::from("two")]);
     assert_eq!(awaited(&store), ["One".into(), Str::from("two")]);
-    assert_eq!(crate::awaited_nodes::next_node_end(&store), Some(124 * HOUR));
+    assert_eq!(crate::awaited_nodes::next_node_deadline(&store), Some(124 * HOUR));
 
-    assert_eq!(at(&mut store, 124 * HOUR - 1, Command::NodesExpire), Reply::Bool(false));
+    assert_eq!(apply_at(&mut store, 124 * HOUR - 1, Command::NodesExpire), Reply::Bool(false));
     assert_eq!(awaited(&store).len(), 2);
     assert!(crate::awaited_nodes::overdue_nodes(&store, 124 * HOUR - 1).is_empty());
     assert_eq!(
@@ -95,19 +97,19 @@ fn awaited_nodes_are_kept_until_grace_period_ends() {
     assert_eq!(instances(&store, Scope::default(), "web").len(), 1);
     assert!(is_locked(&store));
 
-    assert_eq!(at(&mut store, 124 * HOUR, Command::NodesExpire), Reply::Bool(false));
+    assert_eq!(apply_at(&mut store, 124 * HOUR, Command::NodesExpire), Reply::Bool(false));
     assert_eq!(nodes(&store), ["outside".into(), Str::from("server")]);
     assert!(awaited(&store).is_empty());
     assert!(instances(&store, Scope::default(), "web").is_empty());
     assert!(!is_locked(&store), "the session should be invalidated with its node");
-    assert_eq!(crate::awaited_nodes::next_node_end(&store), None);
+    assert_eq!(crate::awaited_nodes::next_node_deadline(&store), None);
 }
 
 #[test]
 fn restore_without_grace_field_uses_default() {
-    let typed = command(json!({"Restore": {"restore": "r", "parts": 1}}));
-    let usual = Command::Restore { restore: "r".into(), parts: 1, node_grace: NODE_GRACE };
-    assert_eq!(typed, usual);
+    let decoded = command(json!({"Restore": {"restore": "r", "parts": 1}}));
+    let expected = Command::Restore { restore: "r".into(), parts: 1, node_grace: NODE_GRACE };
+    assert_eq!(decoded, expected);
 }
 
 #[test]
@@ -115,11 +117,11 @@ fn awaits_node_named_like_server_in_other_partition() {
     let mut old = Store::default();
     apply(&mut old, partition_put("team"));
     apply(&mut old, register_member("server", "consul", "passing"));
-    let Command::Register(mut namesake) = register_member("server", "web", "passing") else {
+    let Command::Register(mut same_name) = register_member("server", "web", "passing") else {
         panic!()
     };
-    namesake.scope = Scope::local("team");
-    apply(&mut old, Command::Register(namesake));
+    same_name.scope = Scope::local("team");
+    apply(&mut old, Command::Register(same_name));
     let awaited = crate::awaited_nodes::nodes_of_absent_agents(&old);
     assert_eq!(awaited, [Key::of(&["team", "", "server"])]);
 }
@@ -132,12 +134,12 @@ fn joining_agent_ends_grace_period_regardless_of_node_id() {
         "node": {"Node": "one", "Address": "10.0.0.9", "ID": "00000000-0000-4000-8000-000000000001"}, "service": null,
         "checks": [{"Node": "one", "CheckID": "serfHealth", "Status": "critical"}],
     }});
-    assert_eq!(at(&mut store, 101 * HOUR, command(joined.clone())), Reply::Bool(true));
+    assert_eq!(apply_at(&mut store, 101 * HOUR, command(joined.clone())), Reply::Bool(true));
     assert_eq!(awaited(&store).len(), 2, "the agent is not alive");
     joined["Register"]["checks"][0]["Status"] = "passing".into();
-    assert_eq!(at(&mut store, 101 * HOUR, command(joined)), Reply::Bool(true));
+    assert_eq!(apply_at(&mut store, 101 * HOUR, command(joined)), Reply::Bool(true));
     assert_eq!(awaited(&store), [Str::from("two")]);
-    at(&mut store, 200 * HOUR, Command::NodesExpire);
+    apply_at(&mut store, 200 * HOUR, Command::NodesExpire);
     assert_eq!(nodes(&store), ["one".into(), "outside".into(), Str::from("server")]);
     assert_eq!(instances(&store, Scope::default(), "web").len(), 1);
 }
@@ -147,7 +149,7 @@ fn force_leave_removes_only_awaited_nodes() {
     let mut store = restored(NODE_GRACE);
     let mut leave = |node: &str| {
         let command = Command::NodeForceLeave { partition: "default".into(), node: node.into() };
-        at(&mut store, 101 * HOUR, command)
+        apply_at(&mut store, 101 * HOUR, command)
     };
     for other in ["server", "outside", "absent"] {
         assert_eq!(leave(other), Reply::Bool(false), "{other}");
@@ -160,8 +162,8 @@ fn force_leave_removes_only_awaited_nodes() {
 #[test]
 fn zero_grace_expires_nodes_immediately_in_batches() {
     let mut store = restored(0);
-    assert_eq!(crate::awaited_nodes::next_node_end(&store), Some(100 * HOUR));
-    assert_eq!(at(&mut store, 100 * HOUR, Command::NodesExpire), Reply::Bool(false));
+    assert_eq!(crate::awaited_nodes::next_node_deadline(&store), Some(100 * HOUR));
+    assert_eq!(apply_at(&mut store, 100 * HOUR, Command::NodesExpire), Reply::Bool(false));
     assert_eq!(nodes(&store), ["outside".into(), Str::from("server")]);
 
     let mut old = Store::default();
@@ -169,12 +171,12 @@ fn zero_grace_expires_nodes_immediately_in_batches() {
         apply(&mut old, register_member(&format!("n{number}"), "web", "passing"));
     }
     let bytes = Secret::new(pack_for_log(&old).unwrap().into());
-    at(&mut store, 1, Command::RestorePart { restore: "r".into(), number: 0, bytes });
-    at(&mut store, 1, Command::Restore { restore: "r".into(), parts: 1, node_grace: 0 });
-    let mut left = Vec::new();
-    while at(&mut store, 100 * HOUR, Command::NodesExpire) == Reply::Bool(true) {
-        left.push(nodes(&store).len());
+    apply_at(&mut store, 1, Command::RestorePart { restore: "r".into(), number: 0, bytes });
+    apply_at(&mut store, 1, Command::Restore { restore: "r".into(), parts: 1, node_grace: 0 });
+    let mut remaining = Vec::new();
+    while apply_at(&mut store, 100 * HOUR, Command::NodesExpire) == Reply::Bool(true) {
+        remaining.push(nodes(&store).len());
     }
-    assert_eq!(left, [24, 8]);
+    assert_eq!(remaining, [24, 8]);
     assert_eq!(nodes(&store).len(), 0);
 }

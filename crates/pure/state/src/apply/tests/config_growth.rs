@@ -5,7 +5,7 @@ use model::{
     Timestamp,
     config_entry::Entries,
     mesh::{
-        config_graph::{Links, settle},
+        config_graph::{Links, reconcile_gateway_status},
         discovery_chain::ServiceId,
     },
 };
@@ -97,10 +97,10 @@ fn route_to_subsets(store: &mut Store, count: usize) -> Reply {
 #[test]
 fn subsets_times_failover_targets_count_against_a_limit() {
     assert_eq!(route_to_subsets(&mut http_cluster(APPLY_VERSION), 99), Reply::Bool(true));
-    let Reply::Refused(refusal) = route_to_subsets(&mut http_cluster(APPLY_VERSION), 101) else {
+    let Reply::Rejected(error) = route_to_subsets(&mut http_cluster(APPLY_VERSION), 101) else {
         panic!("the router was accepted");
     };
-    assert!(refusal.to_string().contains("more than 10000 failover targets"), "{refusal}");
+    assert!(error.to_string().contains("more than 10000 failover targets"), "{error}");
 }
 
 #[test]
@@ -152,8 +152,8 @@ fn rejects_write_affecting_too_many_large_chains() {
 
     let mut store = http_cluster(APPLY_VERSION);
     lead_to_shared(&mut store, 8);
-    let Reply::Refused(refusal) = put(&mut store, &resolver) else { panic!("it was accepted") };
-    assert!(refusal.to_string().contains("too many large discovery chains"), "{refusal}");
+    let Reply::Rejected(error) = put(&mut store, &resolver) else { panic!("it was accepted") };
+    assert!(error.to_string().contains("too many large discovery chains"), "{error}");
     assert!(store.config.entries("service-resolver").is_empty());
     // Defaults that keep the protocol compile no chain.
     for defaults in [
@@ -183,14 +183,14 @@ proptest! {
                 0 => delete(&mut store, kind, entry["Name"].as_str().unwrap()),
                 _ => put(&mut store, entry),
             };
-            prop_assert!(store.config_index.is_of(&store.config));
+            prop_assert!(store.config_index.is_current(&store.config));
             prop_assert_eq!(store.config_index.of_kind(kind), store.config.entries(kind));
             for name in ["a", "B", "c"] {
                 let service = ServiceId { tenancy: Tenancy::default(), name: name.into() };
                 let found = store.config_index.leading_to(kind, &service);
                 prop_assert_eq!(found, store.config.leading_to(kind, &service));
             }
-            prop_assert_eq!(settle(&store.config, Timestamp(0)), []);
+            prop_assert_eq!(reconcile_gateway_status(&store.config, Timestamp(0)), []);
         }
     }
 }

@@ -55,7 +55,7 @@ fn wildcard_export_scales_with_names_not_instances() {
         export_everything(&mut store);
         visits::of(|| {
             let names = crate::Reader::new(&store).exports_to("default", "beta");
-            assert_eq!(names, [QualifiedName::plain("web")]);
+            assert_eq!(names, [QualifiedName::in_default_namespace("web")]);
         })
     };
     assert_eq!(visited(10), visited(300));
@@ -69,10 +69,12 @@ fn single_export_lookup_skips_other_services() {
             apply(&mut store, register("n", &name, &name, "passing"));
         }
         export_everything(&mut store);
-        let wanted = ["web-7", "absent", "consul"].map(QualifiedName::plain).into();
+        let candidates =
+            ["web-7", "absent", "consul"].map(QualifiedName::in_default_namespace).into();
         visits::of(|| {
-            let among = |peer| crate::Reader::new(&store).exports_among("default", peer, &wanted);
-            assert_eq!(among("beta"), [QualifiedName::plain("Web-7")]);
+            let among =
+                |peer| crate::Reader::new(&store).exports_among("default", peer, &candidates);
+            assert_eq!(among("beta"), [QualifiedName::in_default_namespace("Web-7")]);
             assert_eq!(among("gamma"), []);
         })
     };
@@ -88,9 +90,11 @@ fn removing_imported_instance_skips_others_on_node() {
             let instances = vec![instance("n", &name, &name, "passing")];
             apply(&mut store, import("id-1", epoch, &name, instances));
         }
-        let gone = import("id-1", epoch, "web-0", Vec::new());
-        let visited = visits::of(|| drop(apply(&mut store, gone)));
-        let has = |name| store.has_imported("default", "beta", &QualifiedName::plain(name));
+        let removal = import("id-1", epoch, "web-0", Vec::new());
+        let visited = visits::of(|| drop(apply(&mut store, removal)));
+        let has = |name| {
+            store.has_imported("default", "beta", &QualifiedName::in_default_namespace(name))
+        };
         assert_eq!(["web-0", "WEB-1"].map(has), [false, true]);
         visited
     };
@@ -119,7 +123,7 @@ fn only_the_first_and_the_last_instance_change_what_is_exported() {
         service.proxy.destination_service_name = "web".into();
         Command::Register(registration)
     };
-    let gone = |id: &str| {
+    let removal = |id: &str| {
         Command::Deregister(Deregistration {
             scope: Scope::default(),
             node: "n1".into(),
@@ -130,15 +134,15 @@ fn only_the_first_and_the_last_instance_change_what_is_exported() {
     };
     for (command, expected) in [
         (register("n1", "web", "more", "passing"), ""),
-        (gone("more"), ""),
+        (removal("more"), ""),
         (register("n1", "db", "db-1", "passing"), "db"),
         (register("n1", "db", "db-2", "passing"), ""),
-        (gone("db-1"), ""),
-        (gone("db-2"), "db"),
+        (removal("db-1"), ""),
+        (removal("db-2"), "db"),
         (proxy("p-1"), "web"),
         (proxy("p-2"), ""),
-        (gone("p-1"), ""),
-        (gone("p-2"), "web"),
+        (removal("p-1"), ""),
+        (removal("p-2"), "web"),
     ] {
         assert_eq!(lists(&mut store, command.clone()), expected, "{command:?}");
     }
@@ -157,11 +161,11 @@ fn retain_imported_scales_with_names_and_removals() {
         };
         apply(&mut store, rows("web", count));
         apply(&mut store, rows("db", 3));
-        let services = vec![QualifiedName::plain("web")];
+        let services = vec![QualifiedName::in_default_namespace("web")];
         let retain = Command::RetainImported { id: "id-1".into(), epoch, services };
         let visited = visits::of(|| drop(apply(&mut store, retain)));
-        let left = store.imported_names("default", "beta");
-        assert_eq!(left, [QualifiedName::plain("web")]);
+        let remaining = store.imported_names("default", "beta");
+        assert_eq!(remaining, [QualifiedName::in_default_namespace("web")]);
         visited
     };
     assert_eq!(visited(10), visited(300));
@@ -294,7 +298,8 @@ fn intention_query_skips_other_services() {
             entry.normalise().unwrap();
             apply(&mut store, Command::ConfigPut { tenancy: Tenancy::default(), entry, cas: None });
         }
-        let services = ["db", "DB", "*", "unknown"].map(model::intention::Service::plain);
+        let services =
+            ["db", "DB", "*", "unknown"].map(model::intention::Service::in_default_tenancy);
         visits::of(|| {
             let found = store.query(&query::IntentionsTo { services: services.into() });
             assert_eq!(found.iter().map(|entry| &**entry.name()).collect::<Vec<_>>(), ["*", "Db"]);

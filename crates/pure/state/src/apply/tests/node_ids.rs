@@ -2,7 +2,7 @@
 
 use model::{
     Caller, TxnOperation,
-    acl::{Names, Right},
+    acl::{Names, Permission},
     txn::CatalogVerb,
 };
 
@@ -57,9 +57,9 @@ fn found(store: &Store, text: &str) -> Option<String> {
 
 /// Returns `true` if a token with write access to the `owned` nodes and services may send the
 /// command.
-fn may(owned: &[&str], command: &Command, store: &Store) -> bool {
+fn is_authorized(owned: &[&str], command: &Command, store: &Store) -> bool {
     let allows =
-        |right: &Right| matches!(&right.names, Names::One(name) if owned.contains(&&**name));
+        |right: &Permission| matches!(&right.names, Names::One(name) if owned.contains(&&**name));
     command.requires(store).is_met(&Caller::ANONYMOUS, &allows)
 }
 
@@ -84,7 +84,7 @@ fn a_rename_onto_a_live_node_is_rejected_and_deletes_nothing() {
         apply(&mut store, with_id("old", ID));
         apply(&mut store, with_check("taken", id, "serfHealth", ""));
         let reply = apply(&mut store, with_id("taken", ID)).reply;
-        assert!(matches!(reply, Reply::Refused(Refusal::NodeNameTaken { .. })), "{reply:?}");
+        assert!(matches!(reply, Reply::Rejected(ApplyError::NodeNameTaken { .. })), "{reply:?}");
         assert_eq!(names(&store), ["old", "taken"]);
     }
 }
@@ -94,11 +94,11 @@ fn a_rename_requires_permission_on_both_nodes() {
     let mut store = current();
     apply(&mut store, with_id("old", ID));
     for rename in [with_id("new", ID), set("new", ID)] {
-        assert!(!may(&["new", "db"], &rename, &store));
-        assert!(!may(&["old", "db"], &rename, &store));
-        assert!(may(&["old", "new", "db"], &rename, &store));
+        assert!(!is_authorized(&["new", "db"], &rename, &store));
+        assert!(!is_authorized(&["old", "db"], &rename, &store));
+        assert!(is_authorized(&["old", "new", "db"], &rename, &store));
     }
-    assert!(may(&["new", "db"], &with_id("new", OTHER_ID), &store));
+    assert!(is_authorized(&["new", "db"], &with_id("new", OTHER_ID), &store));
 }
 
 #[test]
@@ -138,7 +138,7 @@ fn a_blocking_query_by_id_wakes_when_the_node_appears_or_is_renamed() {
     for name in ["old", "new"] {
         let (_, index, dependencies) = store.query_tracked(&lookup(ID));
         let touched = apply(&mut store, with_id(name, ID)).touched;
-        assert!(touched.iter().any(|row| dependencies.iter().any(|on| on.fires(row))));
+        assert!(touched.iter().any(|row| dependencies.iter().any(|on| on.is_triggered_by(row))));
         assert!(store.query_tracked(&lookup(ID)).1 > index);
     }
 }
@@ -149,8 +149,8 @@ fn reserved_check_id_always_requires_node_permission() {
     apply(&mut store, with_id("n", ID));
     for id in ["serfHealth", "_node_maintenance", "_service_maintenance:web"] {
         let command = with_check("n", ID, id, "db");
-        assert!(!may(&["db"], &command, &store), "{id}");
-        assert!(may(&["db", "n"], &command, &store), "{id}");
+        assert!(!is_authorized(&["db"], &command, &store), "{id}");
+        assert!(is_authorized(&["db", "n"], &command, &store), "{id}");
     }
-    assert!(may(&["db"], &with_check("n", ID, "_service_maintenance:db", "db"), &store));
+    assert!(is_authorized(&["db"], &with_check("n", ID, "_service_maintenance:db", "db"), &store));
 }

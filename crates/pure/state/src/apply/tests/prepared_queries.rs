@@ -8,22 +8,22 @@ const ID: &str = "4f3e2d1c-0b9a-4887-9665-544332211000";
 const OTHER: &str = "4f3e2d1c-0b9a-4887-9665-544332211001";
 const SESSION: &str = "6d1f0b52-8c3e-4a17-9d40-5e6f7a8b9c0d";
 
-fn query(id: &str, more: &serde_json::Value) -> PreparedQuery {
+fn query(id: &str, extra: &serde_json::Value) -> PreparedQuery {
     let mut query = json!({"ID": id, "Service": {"Service": "web"}});
-    query.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+    query.as_object_mut().unwrap().extend(extra.as_object().unwrap().clone());
     serde_json::from_value(query).unwrap()
 }
 
-fn put(store: &mut Store, id: &str, create: bool, more: serde_json::Value) -> String {
-    let query = query(id, &more);
+fn put(store: &mut Store, id: &str, create: bool, extra: serde_json::Value) -> String {
+    let query = query(id, &extra);
     match apply(store, Command::PreparedQueryPut { query, create }).reply {
-        Reply::Refused(refusal) => refusal.to_string(),
+        Reply::Rejected(error) => error.to_string(),
         other => format!("{other:?}"),
     }
 }
 
 /// Returns the ID of the query that `name` resolves to.
-fn answering(store: &Store, name: &str) -> Option<String> {
+fn resolved_id(store: &Store, name: &str) -> Option<String> {
     let query = query::PreparedQueryResolve { partition: "default".into(), name: name.into() };
     let found = store.query(&query);
     found.ok().map(|query| query.id.to_string())
@@ -41,17 +41,20 @@ fn query_names_are_unique() {
         put(&mut store, OTHER, true, json!({"Name": ID})),
         format!("name '{ID}' aliases an existing query ID")
     );
-    let gone = format!("Cannot modify non-existent prepared query: '{OTHER}'");
-    assert_eq!(put(&mut store, OTHER, false, json!({"Name": "x"})), gone);
+    let not_found = format!("Cannot modify non-existent prepared query: '{OTHER}'");
+    assert_eq!(put(&mut store, OTHER, false, json!({"Name": "x"})), not_found);
     assert_eq!(put(&mut store, ID, false, json!({"Name": "shop"})), "Done");
-    assert_eq!((answering(&store, "web"), answering(&store, "Shop")), (None, Some(ID.to_owned())));
+    assert_eq!(
+        (resolved_id(&store, "web"), resolved_id(&store, "Shop")),
+        (None, Some(ID.to_owned()))
+    );
     assert_eq!(put(&mut store, OTHER, true, json!({"Name": "web"})), "Done");
 
     let delete = || Command::PreparedQueryDelete { partition: "default".into(), id: ID.into() };
     assert_eq!(apply(&mut store, delete()).reply, Reply::Done);
     let again = apply(&mut store, delete()).reply;
-    assert_eq!(again, Reply::Refused(Refusal::UnknownPreparedQuery(ID.into())));
-    assert_eq!(answering(&store, "shop"), None);
+    assert_eq!(again, Reply::Rejected(ApplyError::UnknownPreparedQuery(ID.into())));
+    assert_eq!(resolved_id(&store, "shop"), None);
 }
 
 #[test]
@@ -76,11 +79,11 @@ fn unknown_name_resolves_to_longest_matching_template() {
         ("geo-ê", OTHER),
         ("zzz", ID),
     ] {
-        assert_eq!(answering(&store, name).as_deref(), Some(id), "{name}");
+        assert_eq!(resolved_id(&store, name).as_deref(), Some(id), "{name}");
     }
     let by_id = query::PreparedQueryResolve { partition: "default".into(), name: ID.into() };
 
-    assert_eq!(store.query(&by_id), Err(query::NoQuery::IdOfTemplate));
+    assert_eq!(store.query(&by_id), Err(query::QueryLookupError::TemplateById));
 }
 
 #[test]
@@ -97,8 +100,8 @@ fn query_is_deleted_with_its_session() {
     let end = Command::SessionDestroy { tenancy: Tenancy::default(), id: SESSION.into() };
     apply(&mut store, end);
     let all = query::PreparedQueryList { partition: "default".into() };
-    let left = store.query(&all);
-    assert_eq!(left.iter().map(|query| &*query.id).collect::<Vec<_>>(), [OTHER]);
+    let remaining = store.query(&all);
+    assert_eq!(remaining.iter().map(|query| &*query.id).collect::<Vec<_>>(), [OTHER]);
 }
 
 #[test]
@@ -108,7 +111,7 @@ fn query_watch_fires_only_for_that_query() {
     let (_, index, watched) = store
         .query_tracked(&query::PreparedQueryGet { partition: "default".into(), id: ID.into() });
     let wakes = |applied: &Applied| {
-        applied.touched.iter().any(|touched| watched.iter().any(|one| one.fires(touched)))
+        applied.touched.iter().any(|touched| watched.iter().any(|one| one.is_triggered_by(touched)))
     };
     let write = |store: &mut Store, id: &str, create, name: &str| {
         let query = query(id, &json!({"Name": name}));
@@ -127,14 +130,14 @@ fn coordinate_lifetime_follows_its_node() {
     let row = |node: &str| -> NodeCoordinate {
         serde_json::from_value(json!({"Node": node, "Coord": {}})).unwrap()
     };
-    let known = |store: &Store| {
+    let nodes_with_coordinates = |store: &Store| {
         let query = query::CoordinateList { partition: "default".into() };
         let rows = store.query(&query);
         rows.iter().map(|row| row.node.to_string()).collect::<Vec<_>>()
     };
     apply(&mut store, register("n", "web", "web-1", "passing"));
     apply(&mut store, Command::CoordinatesPut(vec![row("n"), row("nobody")]));
-    assert_eq!(known(&store), ["n"]);
+    assert_eq!(nodes_with_coordinates(&store), ["n"]);
     let again = apply(&mut store, Command::CoordinatesPut(vec![row("n")]));
     assert_eq!(again.touched, [], "an identical write must not wake watchers");
     apply(
@@ -147,5 +150,5 @@ fn coordinate_lifetime_follows_its_node() {
             check_id: "".into(),
         }),
     );
-    assert!(known(&store).is_empty());
+    assert!(nodes_with_coordinates(&store).is_empty());
 }

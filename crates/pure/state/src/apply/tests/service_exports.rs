@@ -16,7 +16,7 @@ fn delete(name: &str) -> Command {
     Command::ServiceExportDelete { tenancy: Tenancy::default(), name: name.into(), cas: None }
 }
 
-fn written(meta: &Value) -> Command {
+fn user_entry(meta: &Value) -> Command {
     let services = json!([{"Name": "own", "Consumers": [{"Peer": "p"}]}]);
     let entry = json!({"Kind": "exported-services", "Name": "default", "Services": services,
         "Meta": meta});
@@ -60,11 +60,11 @@ fn exports_are_merged_into_one_entry() {
 #[test]
 fn user_entry_is_kept_until_marked_as_managed() {
     let mut store = Store::default();
-    apply(&mut store, written(&json!({})));
+    apply(&mut store, user_entry(&json!({})));
     apply(&mut store, export("e1", &["web"], &["west"]));
     assert_eq!(exported(&store), ["own to p"]);
     let managed = json!({"managed-by-controller": "consul.io/exported-services-v1-compat"});
-    apply(&mut store, written(&managed));
+    apply(&mut store, user_entry(&managed));
     assert_eq!(exported(&store), ["web to west"]);
 }
 
@@ -75,11 +75,11 @@ fn deleting_namespace_removes_its_exports() {
     let namespace = serde_json::from_value(json!({"Name": "team"})).unwrap();
     apply(&mut store, Command::NamespacePut { namespace, create: true });
     apply(&mut store, export("e1", &["web"], &["west"]));
-    let mut of_team = export("e2", &["secret"], &["west"]);
-    if let Command::ServiceExportPut { export, .. } = &mut of_team {
+    let mut team_export = export("e2", &["secret"], &["west"]);
+    if let Command::ServiceExportPut { export, .. } = &mut team_export {
         export.namespace = team.namespace.clone();
     }
-    apply(&mut store, of_team);
+    apply(&mut store, team_export);
     assert_eq!(exported(&store), ["web to west", "secret to west"]);
     apply(&mut store, Command::NamespaceDelete { tenancy: team });
     let cleanup =
@@ -91,14 +91,14 @@ fn deleting_namespace_removes_its_exports() {
 #[test]
 fn export_requires_services_consumers_and_matching_cas() {
     let mut store = Store::default();
-    let refused = |store: &mut Store, command| match apply(store, command).reply {
-        Reply::Refused(refusal) => refusal.to_string(),
+    let rejected = |store: &mut Store, command| match apply(store, command).reply {
+        Reply::Rejected(error) => error.to_string(),
         other => panic!("{other:?}"),
     };
-    let none = refused(&mut store, export("e1", &[], &["west"]));
-    assert_eq!(none, "invalid \"services\" field: at least one service must be set");
-    let nobody = refused(&mut store, export("e1", &["web"], &[""]));
-    assert!(nobody.contains("index 0 of list \"consumers\""), "{nobody}");
+    let no_services = rejected(&mut store, export("e1", &[], &["west"]));
+    assert_eq!(no_services, "invalid \"services\" field: at least one service must be set");
+    let no_consumer = rejected(&mut store, export("e1", &["web"], &[""]));
+    assert!(no_consumer.contains("index 0 of list \"consumers\""), "{no_consumer}");
     let mut stale = export("e1", &["web"], &["west"]);
     if let Command::ServiceExportPut { cas, .. } = &mut stale {
         *cas = Some(9);

@@ -10,18 +10,18 @@ use super::{
 const ID: &str = "6d1f0b52-8c3e-4a17-9d40-5e6f7a8b9c0d";
 const OTHER: &str = "7d1f0b52-8c3e-4a17-9d40-5e6f7a8b9c0d";
 
-fn session(id: &str, more: serde_json::Value) -> Session {
+fn session(id: &str, extra: serde_json::Value) -> Session {
     let mut session = json!({"ID": id, "Node": "n", "LockDelay": 0});
-    session.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+    session.as_object_mut().unwrap().extend(extra.as_object().unwrap().clone());
     serde_json::from_value(session).unwrap()
 }
 
 /// Builds a store with node `n`, its passing service check `web-1:overall-check`, and two sessions.
-fn store_with(more: serde_json::Value) -> Store {
+fn store_with(extra: serde_json::Value) -> Store {
     let mut store = Store::default();
     apply(&mut store, register("n", "web", "web-1", "passing"));
     for id in [ID, OTHER] {
-        let created = apply(&mut store, Command::SessionCreate(session(id, more.clone())));
+        let created = apply(&mut store, Command::SessionCreate(session(id, extra.clone())));
         assert_eq!(created.reply, Reply::Done);
     }
     store
@@ -63,7 +63,11 @@ fn lock_is_exclusive_and_lock_index_counts_holders() {
     let mut store = store_with(json!({}));
     assert_eq!(acquire(&mut store, "a", ID), Reply::Bool(true));
     assert_eq!(acquire(&mut store, "a", OTHER), Reply::Bool(false));
-    assert_eq!(acquire(&mut store, "a", &ID.to_uppercase()), Reply::Bool(true), "the holder may re-acquire");
+    assert_eq!(
+        acquire(&mut store, "a", &ID.to_uppercase()),
+        Reply::Bool(true),
+        "the holder may re-acquire"
+    );
     assert_eq!(holder(&store, "a"), held_by(ID, 1));
     apply(&mut store, kv_put("a", "written by another client"));
     assert_eq!(holder(&store, "a"), held_by(ID, 1), "a plain write takes no lock away");
@@ -78,33 +82,33 @@ fn lock_is_exclusive_and_lock_index_counts_holders() {
 fn rejects_missing_session_node_or_healthy_check() {
     let mut store = store_with(json!({}));
     let text = |reply| match reply {
-        Reply::Refused(refusal) => refusal.to_string(),
+        Reply::Rejected(error) => error.to_string(),
         other => panic!("{other:?}"),
     };
     assert_eq!(text(acquire(&mut store, "a", "")), "missing session");
     assert_eq!(text(acquire(&mut store, "a", "gone")), "invalid session \"gone\"");
-    let refused = |store: &mut Store, more| {
-        text(apply(store, Command::SessionCreate(session("x", more))).reply)
+    let rejected = |store: &mut Store, extra| {
+        text(apply(store, Command::SessionCreate(session("x", extra))).reply)
     };
-    assert_eq!(refused(&mut store, json!({"Node": "m"})), "Missing node registration");
+    assert_eq!(rejected(&mut store, json!({"Node": "m"})), "Missing node registration");
     let missing = "Missing check 'no' registration";
-    assert_eq!(refused(&mut store, json!({"NodeChecks": ["no"]})), missing);
+    assert_eq!(rejected(&mut store, json!({"NodeChecks": ["no"]})), missing);
     apply(&mut store, register("n", "web", "web-1", "critical"));
     assert_eq!(
-        refused(&mut store, json!({"ServiceChecks": [{"ID": "web-1:overall-check"}]})),
+        rejected(&mut store, json!({"ServiceChecks": [{"ID": "web-1:overall-check"}]})),
         "Check 'web-1:overall-check' is in critical state"
     );
 }
 
 #[test]
 fn keys_are_released_or_deleted_with_their_session() {
-    for (behavior, left) in [("release", held_by("", 1)), ("delete", None)] {
+    for (behavior, remaining) in [("release", held_by("", 1)), ("delete", None)] {
         let mut store = store_with(json!({"Behavior": behavior}));
         acquire(&mut store, "a", ID);
         acquire(&mut store, "b", OTHER);
         let index = store.index();
         destroy(&mut store, ID);
-        assert_eq!((holder(&store, "a"), is_alive(&store, ID)), (left, false), "{behavior}");
+        assert_eq!((holder(&store, "a"), is_alive(&store, ID)), (remaining, false), "{behavior}");
         assert_eq!(holder(&store, "b"), held_by(OTHER, 1));
         let query = query::KvGet { tenancy: Tenancy::default(), key: "a".into() };
         assert!(store.query_tracked(&query).1 > index, "a blocking query on the key must wake");
@@ -114,7 +118,7 @@ fn keys_are_released_or_deleted_with_their_session() {
 
 #[test]
 fn session_is_invalidated_atomically_with_its_dependency() {
-    let gone = |service_id: &str, check_id: &str| {
+    let deregister = |service_id: &str, check_id: &str| {
         Command::Deregister(Deregistration {
             scope: Scope::default(),
             node: "N".into(),
@@ -123,14 +127,14 @@ fn session_is_invalidated_atomically_with_its_dependency() {
             check_id: check_id.into(),
         })
     };
-    let of_check = json!({"ServiceChecks": [{"ID": "WEB-1:overall-check"}]});
+    let with_check = json!({"ServiceChecks": [{"ID": "WEB-1:overall-check"}]});
     for cause in [
         register("n", "web", "web-1", "critical"),
-        gone("", "web-1:overall-check"),
-        gone("web-1", ""),
-        gone("", ""),
+        deregister("", "web-1:overall-check"),
+        deregister("web-1", ""),
+        deregister("", ""),
     ] {
-        let mut store = store_with(of_check.clone());
+        let mut store = store_with(with_check.clone());
         acquire(&mut store, "a", ID);
         apply(&mut store, register("n", "web", "web-1", "warning"));
         assert!(is_alive(&store, ID), "a warning is no failure");
@@ -142,9 +146,9 @@ fn session_is_invalidated_atomically_with_its_dependency() {
         );
     }
     let mut store = store_with(json!({}));
-    apply(&mut store, gone("", "web-1:overall-check"));
+    apply(&mut store, deregister("", "web-1:overall-check"));
     assert!(is_alive(&store, ID), "it does not depend on the check");
-    apply(&mut store, gone("", ""));
+    apply(&mut store, deregister("", ""));
     assert!(!is_alive(&store, ID));
 }
 
@@ -156,7 +160,11 @@ fn lock_delay_blocks_acquire_after_invalidation() {
     acquire(&mut store, "b", ID);
     release(&mut store, "b", ID);
     destroy(&mut store, ID);
-    assert_eq!(acquire(&mut store, "b", OTHER), Reply::Bool(true), "a released key has no lock delay");
+    assert_eq!(
+        acquire(&mut store, "b", OTHER),
+        Reply::Bool(true),
+        "a released key has no lock delay"
+    );
     assert_eq!(acquire(&mut store, "a", OTHER), Reply::Bool(false));
     assert_eq!(acquire(&mut store, "a", OTHER), Reply::Bool(true));
     destroy(&mut store, OTHER);
@@ -182,25 +190,26 @@ fn deleting_keys_and_sessions_leaves_no_index_rows() {
     assert_eq!(store.locks.rows.len(), 1);
     let sessions = [ID, OTHER].map(|id| (Tenancy::default(), Str::from(id))).into();
     apply(&mut store, Command::SessionsExpire { sessions });
-    let left = [&store.locks.rows, &store.sessions_by_node.rows, &store.sessions_by_check.rows];
-    assert_eq!(left.map(|rows| rows.len()), [0, 0, 0]);
+    let remaining =
+        [&store.locks.rows, &store.sessions_by_node.rows, &store.sessions_by_check.rows];
+    assert_eq!(remaining.map(|rows| rows.len()), [0, 0, 0]);
     assert_eq!(holder(&store, "a/1"), None);
 }
 
 #[test]
 fn session_destroy_raises_only_affected_indexes() {
-    let (here, everywhere) = (Tenancy::default(), Tenancy::everywhere("default"));
+    let (here, everywhere) = (Tenancy::default(), Tenancy::all_namespaces("default"));
     let one = |id: &str| query::SessionGet { tenancy: here.clone(), id: id.into() };
-    let of = |tenancy: &Tenancy, node: &str| query::NodeSessions {
+    let node_sessions = |tenancy: &Tenancy, node: &str| query::NodeSessions {
         tenancy: tenancy.clone(),
         node: node.into(),
     };
     let index = |store: &Store, query: &dyn Probe| query.probe(store).1;
     let mut store = store_with(json!({}));
     destroy(&mut store, ID);
-    let unconcerned = probes![one(ID), one(OTHER), of(&here, "elsewhere")];
+    let unaffected = probes![one(ID), one(OTHER), node_sessions(&here, "elsewhere")];
     let indexes = |store: &Store| -> Vec<u64> {
-        unconcerned.iter().map(|query| index(store, &**query)).collect()
+        unaffected.iter().map(|query| index(store, &**query)).collect()
     };
     let before = indexes(&store);
     for number in 0..50 {
@@ -208,7 +217,7 @@ fn session_destroy_raises_only_affected_indexes() {
         apply(&mut store, Command::SessionCreate(session(&id, json!({}))));
         destroy(&mut store, &id);
         let lists = [&here, &everywhere]
-            .map(|at| probes![query::SessionList { tenancy: at.clone() }, of(at, "N")]);
+            .map(|at| probes![query::SessionList { tenancy: at.clone() }, node_sessions(at, "N")]);
         for query in lists.iter().flatten().chain(&probes![one(&id)]) {
             assert_eq!(index(&store, &**query), store.index(), "{query:?}");
         }
@@ -238,8 +247,8 @@ fn session_check_tracks_named_session() {
         let check = checks.iter().find(|check| &*check.check_id == "leader").unwrap();
         format!("{}: {}", check.status, check.output)
     };
-    let more = json!({"Name": "leader", "NodeChecks": ["leader"]});
-    apply(&mut store, Command::SessionCreate(session(ID, more)));
+    let extra = json!({"Name": "leader", "NodeChecks": ["leader"]});
+    apply(&mut store, Command::SessionCreate(session(ID, extra)));
     assert_eq!(status(&store), format!("passing: Session '{ID}' in force"));
     destroy(&mut store, ID);
     assert_eq!(status(&store), format!("critical: Session '{ID}' is invalid"));
@@ -248,7 +257,7 @@ fn session_check_tracks_named_session() {
 /// Each invalidated session fails the check that all the others depend on.
 #[test]
 fn cascading_invalidation_does_not_overflow_stack() {
-    const MANY: usize = 1_000;
+    const SESSION_COUNT: usize = 1_000;
     let chain = || {
         let mut store = Store::default();
         let Command::Register(mut registration) = register("n", "web", "web-1", "passing") else {
@@ -259,15 +268,15 @@ fn cascading_invalidation_does_not_overflow_stack() {
         check.definition.insert("SessionName".into(), "worker".into());
         registration.checks.push(check);
         apply(&mut store, Command::Register(registration));
-        for number in 0..MANY {
-            let more = json!({"Name": "worker", "NodeChecks": ["worker"]});
-            let session = session(&format!("{number:08}-8c3e-4a17-9d40-5e6f7a8b9c0d"), more);
+        for number in 0..SESSION_COUNT {
+            let extra = json!({"Name": "worker", "NodeChecks": ["worker"]});
+            let session = session(&format!("{number:08}-8c3e-4a17-9d40-5e6f7a8b9c0d"), extra);
             apply(&mut store, Command::SessionCreate(session));
         }
-        assert_eq!(store.sessions.rows.len(), MANY);
+        assert_eq!(store.sessions.rows.len(), SESSION_COUNT);
         destroy(&mut store, "00000000-8c3e-4a17-9d40-5e6f7a8b9c0d");
-        let left = [&store.sessions_by_node.rows, &store.sessions_by_check.rows];
-        assert_eq!((store.sessions.rows.len(), left.map(|rows| rows.len())), (0, [0, 0]));
+        let remaining = [&store.sessions_by_node.rows, &store.sessions_by_check.rows];
+        assert_eq!((store.sessions.rows.len(), remaining.map(|rows| rows.len())), (0, [0, 0]));
     };
     std::thread::Builder::new().stack_size(256 << 10).spawn(chain).unwrap().join().unwrap();
 }

@@ -72,7 +72,7 @@ fn value(store: &Store, tenancy: &Tenancy) -> Option<Vec<u8>> {
 }
 
 /// A store with the partition `team` and, there and in `default`, the namespace `dev`.
-fn world() -> Store {
+fn store_with_tenancies() -> Store {
     let mut store = Store::default();
     for command in
         [partition_put("team"), namespace_put("default", "dev"), namespace_put("team", "dev")]
@@ -82,19 +82,19 @@ fn world() -> Store {
     store
 }
 
-const PLACES: [(&str, &str); 4] =
+const TENANCIES: [(&str, &str); 4] =
     [("default", "default"), ("default", "dev"), ("team", "default"), ("team", "dev")];
 
 #[test]
 fn same_names_are_isolated_by_tenancy() {
-    let mut store = world();
-    for (number, (partition, namespace)) in PLACES.iter().enumerate() {
+    let mut store = store_with_tenancies();
+    for (number, (partition, namespace)) in TENANCIES.iter().enumerate() {
         let at = tenancy(partition, namespace);
         let status = if number % 2 == 0 { "passing" } else { "critical" };
         apply(&mut store, register_in(&at, "n", "web", "w", status));
         apply(&mut store, kv_put_in(&at, "k", &number.to_string()));
     }
-    for (number, (partition, namespace)) in PLACES.iter().enumerate() {
+    for (number, (partition, namespace)) in TENANCIES.iter().enumerate() {
         let at = tenancy(partition, namespace);
         let status = if number % 2 == 0 { "passing" } else { "critical" };
         assert_eq!(ids(&store, partition, namespace), [format!("w {status}")], "{at}");
@@ -117,61 +117,61 @@ fn catalog_names_are_case_insensitive() {
 
 #[test]
 fn rejects_writes_to_unknown_tenancy() {
-    let mut store = world();
-    let nowhere = tenancy("nope", "default");
-    let unknown = Reply::Refused(Refusal::UnknownPartition("nope".into()));
+    let mut store = store_with_tenancies();
+    let missing = tenancy("nope", "default");
+    let unknown = Reply::Rejected(ApplyError::UnknownPartition("nope".into()));
     for command in [
-        register_in(&nowhere, "n", "web", "w", "passing"),
-        kv_put_in(&nowhere, "k", "v"),
-        export_in(&nowhere, "web", "default", "p"),
+        register_in(&missing, "n", "web", "w", "passing"),
+        kv_put_in(&missing, "k", "v"),
+        export_in(&missing, "web", "default", "p"),
         namespace_put("nope", "dev"),
     ] {
         assert_eq!(apply(&mut store, command).reply, unknown);
     }
-    let nowhere = tenancy("team", "nope");
+    let missing = tenancy("team", "nope");
     for command in
-        [register_in(&nowhere, "n", "web", "w", "passing"), kv_put_in(&nowhere, "k", "v")]
+        [register_in(&missing, "n", "web", "w", "passing"), kv_put_in(&missing, "k", "v")]
     {
         let reply = apply(&mut store, command).reply;
-        assert!(matches!(reply, Reply::Refused(Refusal::UnknownNamespace { .. })), "{reply:?}");
+        assert!(matches!(reply, Reply::Rejected(ApplyError::UnknownNamespace { .. })), "{reply:?}");
     }
 }
 
 #[test]
 fn rejects_deleting_builtin_and_creating_duplicate() {
-    let mut store = world();
-    let refused = |reply: Reply| match reply {
-        Reply::Refused(refusal) => refusal.to_string(),
+    let mut store = store_with_tenancies();
+    let rejected = |reply: Reply| match reply {
+        Reply::Rejected(error) => error.to_string(),
         other => panic!("{other:?}"),
     };
     let delete = Command::PartitionDelete { name: "default".into() };
-    assert!(refused(apply(&mut store, delete).reply).contains("built in"));
+    assert!(rejected(apply(&mut store, delete).reply).contains("built in"));
     let delete = Command::NamespaceDelete { tenancy: tenancy("team", "default") };
-    assert!(refused(apply(&mut store, delete).reply).contains("built in"));
+    assert!(rejected(apply(&mut store, delete).reply).contains("built in"));
     let Command::PartitionPut { partition, .. } = partition_put("team") else { panic!() };
     let again = Command::PartitionPut { partition, create: true };
-    assert!(refused(apply(&mut store, again).reply).contains("already exists"));
+    assert!(rejected(apply(&mut store, again).reply).contains("already exists"));
 }
 
 #[test]
 fn namespace_deletion_removes_only_its_rows() {
-    let mut store = world();
-    for (partition, namespace) in PLACES {
+    let mut store = store_with_tenancies();
+    for (partition, namespace) in TENANCIES {
         let at = tenancy(partition, namespace);
         apply(&mut store, register_in(&at, "n", "web", "w", "passing"));
         apply(&mut store, kv_put_in(&at, "k", "v"));
     }
-    let gone = tenancy("team", "dev");
-    apply(&mut store, Command::NamespaceDelete { tenancy: gone.clone() });
-    let reply = apply(&mut store, kv_put_in(&gone, "k", "late")).reply;
-    assert!(matches!(reply, Reply::Refused(Refusal::TenancyDeleting { .. })), "{reply:?}");
-    assert_eq!(tenancy::marked_namespaces(&store), std::slice::from_ref(&gone));
+    let deleted = tenancy("team", "dev");
+    apply(&mut store, Command::NamespaceDelete { tenancy: deleted.clone() });
+    let reply = apply(&mut store, kv_put_in(&deleted, "k", "late")).reply;
+    assert!(matches!(reply, Reply::Rejected(ApplyError::TenancyDeleting { .. })), "{reply:?}");
+    assert_eq!(tenancy::marked_namespaces(&store), std::slice::from_ref(&deleted));
     let cleanup =
         || Command::TenancyCleanup { partition: "team".into(), namespace: Some("dev".into()) };
     while apply(&mut store, cleanup()).reply == Reply::Bool(true) {}
-    assert!(!store.has_namespace(&gone) && tenancy::marked_namespaces(&store).is_empty());
-    assert!(ids(&store, "team", "dev").is_empty() && value(&store, &gone).is_none());
-    for (partition, namespace) in &PLACES[..3] {
+    assert!(!store.has_namespace(&deleted) && tenancy::marked_namespaces(&store).is_empty());
+    assert!(ids(&store, "team", "dev").is_empty() && value(&store, &deleted).is_none());
+    for (partition, namespace) in &TENANCIES[..3] {
         assert_eq!(ids(&store, partition, namespace).len(), 1, "{partition}/{namespace}");
         assert!(value(&store, &tenancy(partition, namespace)).is_some());
     }
@@ -179,7 +179,7 @@ fn namespace_deletion_removes_only_its_rows() {
 
 #[test]
 fn partition_deletion_waits_for_its_peerings() {
-    let mut store = world();
+    let mut store = store_with_tenancies();
     let at = tenancy("team", "default");
     apply(&mut store, register_in(&at, "n", "web", "w", "passing"));
     let mut row = peering("beta", "id-1");
@@ -204,8 +204,8 @@ fn partition_deletion_waits_for_its_peerings() {
 
 #[test]
 fn exports_are_scoped_to_tenancy() {
-    let mut store = world();
-    for (partition, namespace) in PLACES {
+    let mut store = store_with_tenancies();
+    for (partition, namespace) in TENANCIES {
         let at = tenancy(partition, namespace);
         apply(&mut store, register_in(&at, "n", "web", "w", "passing"));
     }
@@ -238,7 +238,7 @@ fn changing_name_case_updates_export_list() {
         let names = crate::Reader::new(&store).exports_to("default", "beta");
         let names: Vec<String> = names.iter().map(ToString::to_string).collect();
         let relisted = Affected::by(&store, "default", &touched).relisted;
-        (relisted.contains(&model::QualifiedName::plain("web")), names.join(" "))
+        (relisted.contains(&model::QualifiedName::in_default_namespace("web")), names.join(" "))
     };
     assert_eq!(register("Web", "critical"), (false, "Web".to_owned()));
     assert_eq!(register("web", "critical"), (true, "web".to_owned()));
@@ -247,8 +247,8 @@ fn changing_name_case_updates_export_list() {
 
 #[test]
 fn exports_among_agrees_with_full_export_list() {
-    let mut store = world();
-    for (partition, namespace) in PLACES {
+    let mut store = store_with_tenancies();
+    for (partition, namespace) in TENANCIES {
         apply(&mut store, register_in(&tenancy(partition, namespace), "n", "Web", "w", "passing"));
     }
     for (name, namespace) in
@@ -257,13 +257,13 @@ fn exports_among_agrees_with_full_export_list() {
         apply(&mut store, export_in(&tenancy("team", "default"), name, namespace, "beta"));
         let reader = crate::Reader::new(&store);
         let mut found = 0;
-        for (partition, namespace) in PLACES {
+        for (partition, namespace) in TENANCIES {
             for (peer, name) in [("beta", "web"), ("beta", "db"), ("gamma", "web")] {
-                let wanted =
+                let candidate =
                     model::QualifiedName { namespace: namespace.into(), name: name.into() };
                 let mut expected = reader.exports_to(partition, peer);
-                expected.retain(|name| name.folded() == wanted);
-                assert_eq!(reader.exports_among(partition, peer, &[wanted].into()), expected);
+                expected.retain(|name| name.folded() == candidate);
+                assert_eq!(reader.exports_among(partition, peer, &[candidate].into()), expected);
                 found += expected.len();
             }
         }

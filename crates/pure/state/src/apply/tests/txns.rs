@@ -16,7 +16,7 @@ fn key(verb: KvVerb, key: &str, value: &str, index: u64) -> TxnOperation {
 fn txn(store: &mut Store, operations: Vec<TxnOperation>) -> Result<Vec<TxnResult>, Vec<TxnError>> {
     match apply(store, Command::Txn(operations)).reply {
         Reply::Results(results) => Ok(results),
-        Reply::Refused(Refusal::Txn(errors)) => Err(errors),
+        Reply::Rejected(ApplyError::Txn(errors)) => Err(errors),
         other => panic!("{other:?}"),
     }
 }
@@ -27,7 +27,7 @@ fn errors(outcome: Result<Vec<TxnResult>, Vec<TxnError>>) -> Vec<String> {
 }
 
 /// Formats KV results as `key=value` and other rows by name.
-fn shown(results: &[TxnResult]) -> Vec<String> {
+fn summarize(results: &[TxnResult]) -> Vec<String> {
     let show = |result: &TxnResult| match result {
         TxnResult::Kv(entry) => format!("{}={}", entry.key, String::from_utf8_lossy(&entry.value)),
         TxnResult::Node(node) => format!("node {}", node.node),
@@ -53,7 +53,7 @@ fn operations_observe_earlier_operations() {
     );
     let results = results.unwrap();
     // Write results omit the value.
-    assert_eq!(shown(&results), ["a/1=", "a/2=", "a/1=one", "a/2=two", "a/1="]);
+    assert_eq!(summarize(&results), ["a/1=", "a/2=", "a/1=one", "a/2=two", "a/1="]);
     let TxnResult::Kv(entry) = &results[0] else { panic!("no key") };
     assert_eq!((entry.create_index, entry.modify_index), (store.index(), store.index()));
 }
@@ -84,16 +84,16 @@ fn failure_rolls_back_and_reports_every_error() {
         ]
     );
     let read = store.read_txn(&[key(KvVerb::Get, "a", "", 0)]).unwrap();
-    assert_eq!(shown(&read), ["a=old"]);
+    assert_eq!(summarize(&read), ["a=old"]);
 }
 
 #[test]
 fn nodes_instances_and_checks_are_written_together() {
     use CatalogVerb::{Cas, Delete, DeleteCas, Get, Set};
     let mut store = Store::default();
-    let of_node =
+    let node_op =
         |verb, index| TxnOperation::Node(verb, Box::new(Node { modify_index: index, ..node("n") }));
-    let of_service = |verb, index| {
+    let service_op = |verb, index| {
         let service = NodeService::new("web-1".into(), "web".into());
         TxnOperation::Service(
             verb,
@@ -101,18 +101,18 @@ fn nodes_instances_and_checks_are_written_together() {
             Box::new(NodeService { modify_index: index, ..service }),
         )
     };
-    let of_check = |verb, index| {
+    let check_op = |verb, index| {
         let mut check = HealthCheck::new("n".into(), "web-1:http".into());
         check.service_id = "web-1".into();
         TxnOperation::Check(verb, Box::new(HealthCheck { modify_index: index, ..check }))
     };
-    let missing = txn(&mut store, vec![of_service(Set, 0)]);
+    let missing = txn(&mut store, vec![service_op(Set, 0)]);
     assert_eq!(errors(missing), ["0: Missing node registration"]);
     let written =
-        txn(&mut store, vec![of_node(Set, 0), of_service(Cas, 0), of_check(Set, 0)]).unwrap();
-    assert_eq!(shown(&written), ["node n", "service web-1", "check web-1:http"]);
+        txn(&mut store, vec![node_op(Set, 0), service_op(Cas, 0), check_op(Set, 0)]).unwrap();
+    assert_eq!(summarize(&written), ["node n", "service web-1", "check web-1:http"]);
     let index = store.index();
-    let stale = vec![of_node(Cas, 1), of_service(Cas, 0), of_check(DeleteCas, 1)];
+    let stale = vec![node_op(Cas, 1), service_op(Cas, 0), check_op(DeleteCas, 1)];
     assert_eq!(
         errors(txn(&mut store, stale)),
         [
@@ -121,10 +121,11 @@ fn nodes_instances_and_checks_are_written_together() {
             "2: failed to delete check \"web-1:http\" on node \"n\", index is stale",
         ]
     );
-    let read = [of_node(Get, 0), of_service(Get, 0), of_check(Get, 0)];
-    assert_eq!(shown(&store.read_txn(&read).unwrap()), shown(&written));
-    let gone = vec![of_check(DeleteCas, index), of_service(Delete, 0), of_node(DeleteCas, index)];
-    assert_eq!(txn(&mut store, gone), Ok(Vec::new()));
+    let read = [node_op(Get, 0), service_op(Get, 0), check_op(Get, 0)];
+    assert_eq!(summarize(&store.read_txn(&read).unwrap()), summarize(&written));
+    let deletes =
+        vec![check_op(DeleteCas, index), service_op(Delete, 0), node_op(DeleteCas, index)];
+    assert_eq!(txn(&mut store, deletes), Ok(Vec::new()));
     assert_eq!(store.read_txn(&read).unwrap_err().len(), 3);
 }
 
@@ -140,7 +141,7 @@ fn retry_is_deduplicated_and_only_small_results_are_cached() {
         assert_eq!(again.touched, []);
         match size {
             10 => assert_eq!(again.reply, first),
-            _ => assert_eq!(again.reply, Reply::Refused(Refusal::TxnForgotten)),
+            _ => assert_eq!(again.reply, Reply::Rejected(ApplyError::TxnResultEvicted)),
         }
     }
 }
@@ -154,8 +155,8 @@ fn result_size_is_bounded() {
     let read = |tree: &str, count| vec![key(KvVerb::GetTree, tree, "", 0); count];
     assert_eq!(store.read_txn(&read("all/", 1)).unwrap().len(), 8, "as in a request of its own");
     assert_eq!(store.read_txn(&read("all/1", 6)).unwrap().len(), 6);
-    let refused = errors(txn(&mut store, read("all/1", 128)));
+    let rejected = errors(txn(&mut store, read("all/1", 128)));
     let text = "6: the transaction would yield more than 16 MiB beside its largest operation; read \
                 large trees of keys one by one";
-    assert_eq!(refused, [text]);
+    assert_eq!(rejected, [text]);
 }

@@ -8,7 +8,7 @@ use model::{
 use super::*;
 use crate::APPLY_VERSION;
 
-fn agreed() -> Store {
+fn current_store() -> Store {
     let mut store = Store::default();
     apply(&mut store, Command::RaiseApplyVersion { version: APPLY_VERSION });
     store
@@ -25,7 +25,7 @@ fn proxy(node_name: &str, service: &str) -> Command {
     command
 }
 
-fn gone(node_name: &str, id: &str) -> Command {
+fn deregister(node_name: &str, id: &str) -> Command {
     Command::Deregister(Deregistration {
         scope: Scope::default(),
         node: node_name.into(),
@@ -42,7 +42,7 @@ fn entry(json: &serde_json::Value) -> Command {
     Command::ConfigPut { tenancy: Tenancy::default(), entry, cas: None }
 }
 
-fn no_entry(kind: &str, name: &str) -> Command {
+fn delete_entry(kind: &str, name: &str) -> Command {
     let (kind, name) = (kind.into(), name.into());
     Command::ConfigDelete { tenancy: Tenancy::default(), kind, name, cas: None }
 }
@@ -58,13 +58,13 @@ fn number(store: &Store, service: &str) -> Option<u8> {
 fn tagged(store: &Store, id: &str) -> Vec<(String, String)> {
     let rows = store.services.rows.iter().filter(|(_, row)| &*row.value.id == id);
     let addresses = rows.flat_map(|(_, row)| row.value.tagged_addresses.clone());
-    let ours = addresses.filter(|(tag, _)| tag.starts_with("consul-virtual"));
-    ours.map(|(tag, to)| (tag.to_string(), format!("{}:{}", to.address, to.port))).collect()
+    let virtual_tags = addresses.filter(|(tag, _)| tag.starts_with("consul-virtual"));
+    virtual_tags.map(|(tag, to)| (tag.to_string(), format!("{}:{}", to.address, to.port))).collect()
 }
 
 #[test]
 fn a_service_has_an_address_while_it_is_in_the_mesh() {
-    let mut store = agreed();
+    let mut store = current_store();
     apply(&mut store, register("n1", "web", "web", "passing"));
     assert_eq!(number(&store, "web"), None, "not in the mesh yet");
     apply(&mut store, proxy("n1", "web"));
@@ -73,25 +73,29 @@ fn a_service_has_an_address_while_it_is_in_the_mesh() {
     let expected = [("consul-virtual".to_owned(), "240.0.0.1:21000".to_owned())];
     assert_eq!(tagged(&store, "web-proxy"), expected);
     // Either the instance or its proxy keeps the address allocated.
-    apply(&mut store, gone("n1", "web"));
+    apply(&mut store, deregister("n1", "web"));
     assert_eq!(number(&store, "web"), Some(1));
-    apply(&mut store, gone("n1", "web-proxy"));
+    apply(&mut store, deregister("n1", "web-proxy"));
     assert_eq!(number(&store, "web"), None);
     apply(&mut store, proxy("n2", "api"));
     apply(&mut store, proxy("n2", "cart"));
-    assert_eq!((number(&store, "api"), number(&store, "cart")), (Some(1), Some(3)), "freed addresses are reused");
+    assert_eq!(
+        (number(&store, "api"), number(&store, "cart")),
+        (Some(1), Some(3)),
+        "freed addresses are reused"
+    );
 }
 
 #[test]
 fn writing_a_proxy_again_changes_nothing() {
-    let mut store = agreed();
+    let mut store = current_store();
     assert_ne!(apply(&mut store, proxy("n1", "web")).touched, []);
     assert_eq!(apply(&mut store, proxy("n1", "web")).touched, []);
 }
 
 #[test]
 fn changing_proxy_destination_frees_old_address() {
-    let mut store = agreed();
+    let mut store = current_store();
     apply(&mut store, proxy("n1", "web"));
     let mut other = proxy("n1", "web");
     if let Command::Register(Registration { service: Some(row), .. }) = &mut other {
@@ -103,22 +107,22 @@ fn changing_proxy_destination_frees_old_address() {
 
 #[test]
 fn config_entry_allocates_address() {
-    let mut store = agreed();
+    let mut store = current_store();
     apply(&mut store, entry(&json!({"Kind": "service-resolver", "Name": "web"})));
     apply(&mut store, entry(&json!({"Kind": "service-defaults", "Name": "web"})));
     let all = json!({"Kind": "service-intentions", "Name": "*",
         "Sources": [{"Name": "a", "Action": "allow"}]});
     apply(&mut store, entry(&all));
     assert_eq!((number(&store, "web"), number(&store, "*")), (Some(1), None));
-    apply(&mut store, no_entry("service-resolver", "web"));
+    apply(&mut store, delete_entry("service-resolver", "web"));
     assert_eq!(number(&store, "web"), Some(1));
-    apply(&mut store, no_entry("service-defaults", "web"));
+    apply(&mut store, delete_entry("service-defaults", "web"));
     assert_eq!(number(&store, "web"), None);
 }
 
 #[test]
 fn terminating_gateway_is_tagged_with_linked_addresses() {
-    let mut store = agreed();
+    let mut store = current_store();
     let mut gateway = register("n1", "out", "out", "passing");
     if let Command::Register(Registration { service: Some(row), .. }) = &mut gateway {
         row.kind = "terminating-gateway".into();
@@ -136,7 +140,7 @@ fn terminating_gateway_is_tagged_with_linked_addresses() {
     apply(&mut store, links(&["mail"]));
     assert_eq!(tags(&store), ["consul-virtual:mail 240.0.0.2:0"]);
     assert_eq!((number(&store, "db"), number(&store, "mail")), (None, Some(2)));
-    apply(&mut store, no_entry("terminating-gateway", "out"));
+    apply(&mut store, delete_entry("terminating-gateway", "out"));
     assert_eq!((tags(&store), number(&store, "mail")), (Vec::new(), None));
 }
 
@@ -161,27 +165,33 @@ fn raising_apply_version_allocates_missing_addresses() {
 
 #[test]
 fn manual_address_belongs_to_one_service() {
-    let mut store = agreed();
+    let mut store = current_store();
     for name in ["one", "two"] {
         apply(&mut store, entry(&json!({"Kind": "service-resolver", "Name": name})));
     }
-    let give = |store: &mut Store, service: &str, addresses: &[&str]| {
+    let assign = |store: &mut Store, service: &str, addresses: &[&str]| {
         let addresses: Vec<Str> = addresses.iter().map(|address| Str::from(*address)).collect();
         let (tenancy, service) = (Tenancy::default(), service.into());
         apply(store, Command::VirtualAddressesPut { tenancy, service, addresses }).reply
     };
-    let losers = |reply: Reply| match reply {
+    let unassigned_from = |reply: Reply| match reply {
         Reply::Reassigned(lost) => lost.map(|lost| {
             lost.into_iter().map(|one| one.service_name.name.to_string()).collect::<Vec<_>>()
         }),
         other => panic!("{other:?}"),
     };
-    assert_eq!(losers(give(&mut store, "absent", &["1.1.1.1"])), None);
-    assert_eq!(losers(give(&mut store, "one", &["1.1.1.1", "2.2.2.2"])), Some(Vec::new()));
-    assert_eq!(losers(give(&mut store, "absent", &["1.1.1.1"])), None);
-    assert_eq!(losers(give(&mut store, "two", &["2.2.2.2"])), Some(vec!["one".to_owned()]));
-    let Reply::Refused(refusal) = give(&mut store, "two", &["::1"]) else { panic!() };
-    assert_eq!(refusal.to_string(), "\"::1\" is not a valid IPv4 address");
+    assert_eq!(unassigned_from(assign(&mut store, "absent", &["1.1.1.1"])), None);
+    assert_eq!(
+        unassigned_from(assign(&mut store, "one", &["1.1.1.1", "2.2.2.2"])),
+        Some(Vec::new())
+    );
+    assert_eq!(unassigned_from(assign(&mut store, "absent", &["1.1.1.1"])), None);
+    assert_eq!(
+        unassigned_from(assign(&mut store, "two", &["2.2.2.2"])),
+        Some(vec!["one".to_owned()])
+    );
+    let Reply::Rejected(error) = assign(&mut store, "two", &["::1"]) else { panic!() };
+    assert_eq!(error.to_string(), "\"::1\" is not a valid IPv4 address");
     let nine = ["1.1.1.1"; 9];
-    assert!(matches!(give(&mut store, "two", &nine), Reply::Refused(_)));
+    assert!(matches!(assign(&mut store, "two", &nine), Reply::Rejected(_)));
 }

@@ -7,18 +7,22 @@ use model::{
     txn::CatalogVerb,
 };
 
-use super::Done;
+use super::OperationResult;
 use crate::{
-    Refusal, Store,
+    ApplyError, Store,
     apply::{
         catalog,
-        transaction::{Transaction, cas_holds},
+        transaction::{Transaction, cas_matches},
     },
     apply_version::NODE_RENAMES,
     keys::{check_key, node_id_prefix, node_key, node_of_id_index, scope_prefix, service_key},
 };
 
-pub(super) fn apply_node(tx: &mut Transaction<'_>, verb: CatalogVerb, node: &Node) -> Done {
+pub(super) fn apply_node(
+    tx: &mut Transaction<'_>,
+    verb: CatalogVerb,
+    node: &Node,
+) -> OperationResult {
     let scope = Scope::local(&node.partition);
     let name = &node.node;
     let stored = match verb {
@@ -26,17 +30,17 @@ pub(super) fn apply_node(tx: &mut Transaction<'_>, verb: CatalogVerb, node: &Nod
         _ => tx.store.nodes.get(&node_key(&scope, name)),
     };
     let stored = stored.cloned();
-    let stale = |deed: &str| format!("failed to {deed} node {name:?}, index is stale");
+    let stale = |action: &str| format!("failed to {action} node {name:?}, index is stale");
     match verb {
         CatalogVerb::Get => {
             let found = stored.ok_or_else(|| format!("node {name:?} doesn't exist"))?;
             return Ok(vec![TxnResult::Node(found)]);
         }
-        CatalogVerb::Cas if !holds(node.modify_index, stored.as_deref()) => {
+        CatalogVerb::Cas if !cas_allows_write(node.modify_index, stored.as_deref()) => {
             return Err(stale("set"));
         }
         CatalogVerb::Set | CatalogVerb::Cas => set_node(tx, &scope, node)?,
-        CatalogVerb::DeleteCas if !is_at(node.modify_index, stored.as_deref()) => {
+        CatalogVerb::DeleteCas if !has_modify_index(node.modify_index, stored.as_deref()) => {
             return Err(stale("delete"));
         }
         CatalogVerb::Delete | CatalogVerb::DeleteCas => {
@@ -58,9 +62,9 @@ fn set_node(tx: &mut Transaction<'_>, scope: &Scope, node: &Node) -> Result<(), 
         checks: Vec::new(),
     };
     registration.normalise().map_err(|error| error.to_string())?;
-    let refused = |refusal: Refusal| refusal.to_string();
-    tx.store.require_partition(&scope.partition).map_err(refused)?;
-    catalog::refuse_taken_name(tx.store, scope, &registration.node).map_err(refused)?;
+    let rejected = |error: ApplyError| error.to_string();
+    tx.store.require_partition(&scope.partition).map_err(rejected)?;
+    catalog::reject_taken_name(tx.store, scope, &registration.node).map_err(rejected)?;
     catalog::put_or_rename_node(tx, scope, registration.node);
     Ok(())
 }
@@ -70,25 +74,26 @@ pub(super) fn apply_service(
     verb: CatalogVerb,
     node: &Str,
     service: &NodeService,
-) -> Done {
+) -> OperationResult {
     let scope = Scope::local(&service.partition);
-    let id = service.kept_id();
+    let id = service.effective_id();
     let key = service_key(&scope, node, &service.namespace, id);
     let stored = tx.store.services.get(&key).cloned();
-    let stale =
-        |deed: &str| format!("failed to {deed} service {id:?} on node {node:?}, index is stale");
+    let stale = |action: &str| {
+        format!("failed to {action} service {id:?} on node {node:?}, index is stale")
+    };
     match verb {
         CatalogVerb::Get => {
             let missing = || format!("service {id:?} on node {node:?} doesn't exist");
             return Ok(vec![TxnResult::Service(stored.ok_or_else(missing)?)]);
         }
-        CatalogVerb::Cas if !holds(service.modify_index, stored.as_deref()) => {
+        CatalogVerb::Cas if !cas_allows_write(service.modify_index, stored.as_deref()) => {
             return Err(stale("set"));
         }
         CatalogVerb::Set | CatalogVerb::Cas => {
             register_on(tx, &scope, node, Some(service.clone()), Vec::new())?;
         }
-        CatalogVerb::DeleteCas if !is_at(service.modify_index, stored.as_deref()) => {
+        CatalogVerb::DeleteCas if !has_modify_index(service.modify_index, stored.as_deref()) => {
             return Err(stale("delete"));
         }
         CatalogVerb::Delete | CatalogVerb::DeleteCas => {
@@ -104,25 +109,25 @@ pub(super) fn apply_check(
     tx: &mut Transaction<'_>,
     verb: CatalogVerb,
     check: &HealthCheck,
-) -> Done {
+) -> OperationResult {
     let scope = Scope::local(&check.partition);
-    let (node, id) = (&check.node, check.kept_id());
+    let (node, id) = (&check.node, check.effective_id());
     let key = check_key(&scope, node, &check.namespace, id);
     let stored = tx.store.checks.get(&key).cloned();
     let stale =
-        |deed: &str| format!("failed to {deed} check {id:?} on node {node:?}, index is stale");
+        |action: &str| format!("failed to {action} check {id:?} on node {node:?}, index is stale");
     match verb {
         CatalogVerb::Get => {
             let missing = || format!("check {id:?} on node {node:?} doesn't exist");
             return Ok(vec![TxnResult::Check(stored.ok_or_else(missing)?)]);
         }
-        CatalogVerb::Cas if !holds(check.modify_index, stored.as_deref()) => {
+        CatalogVerb::Cas if !cas_allows_write(check.modify_index, stored.as_deref()) => {
             return Err(stale("set"));
         }
         CatalogVerb::Set | CatalogVerb::Cas => {
             register_on(tx, &scope, node, None, vec![check.clone()])?;
         }
-        CatalogVerb::DeleteCas if !is_at(check.modify_index, stored.as_deref()) => {
+        CatalogVerb::DeleteCas if !has_modify_index(check.modify_index, stored.as_deref()) => {
             return Err(stale("delete"));
         }
         CatalogVerb::Delete | CatalogVerb::DeleteCas => {
@@ -143,7 +148,7 @@ fn register_on(
     checks: Vec<HealthCheck>,
 ) -> Result<(), String> {
     let stored = tx.store.nodes.get(&node_key(scope, node));
-    let node = stored.ok_or_else(|| Refusal::MissingNode.to_string())?;
+    let node = stored.ok_or_else(|| ApplyError::MissingNode.to_string())?;
     let registration = Registration {
         scope: scope.clone(),
         node: Node::clone(node),
@@ -151,16 +156,16 @@ fn register_on(
         service,
         checks,
     };
-    catalog::register(tx, registration).map(drop).map_err(|refusal| refusal.to_string())
+    catalog::register(tx, registration).map(drop).map_err(|error| error.to_string())
 }
 
 /// Returns `true` if `index` matches the stored row, where 0 means that the row must not exist.
-fn holds<R: Indexed>(index: u64, stored: Option<&R>) -> bool {
-    cas_holds(Some(index), stored.map(|row| row.indexes().1))
+fn cas_allows_write<R: Indexed>(index: u64, stored: Option<&R>) -> bool {
+    cas_matches(Some(index), stored.map(|row| row.indexes().1))
 }
 
 /// Returns `true` if the row exists with this modify index.
-fn is_at<R: Indexed>(index: u64, stored: Option<&R>) -> bool {
+fn has_modify_index<R: Indexed>(index: u64, stored: Option<&R>) -> bool {
     stored.is_some_and(|row| row.indexes().1 == index)
 }
 
@@ -168,19 +173,19 @@ fn is_at<R: Indexed>(index: u64, stored: Option<&R>) -> bool {
 pub(crate) fn find_node<'s>(
     store: &'s Store,
     scope: &Scope,
-    wanted: &Node,
+    target: &Node,
 ) -> Option<&'s Arc<Node>> {
-    let of_name = store.nodes.get(&node_key(scope, &wanted.node));
-    if store.apply_version < NODE_RENAMES && !wanted.id.is_empty() {
+    let by_name = store.nodes.get(&node_key(scope, &target.node));
+    if store.apply_version < NODE_RENAMES && !target.id.is_empty() {
         // Older log entries compared IDs exactly, and must replay as they were applied.
         let all = scope_prefix(scope);
         let rows = store.nodes.range(&all).map(|(_, row)| &row.value);
-        return of_name.into_iter().chain(rows).find(|node| node.id == wanted.id);
+        return by_name.into_iter().chain(rows).find(|node| node.id == target.id);
     }
-    let has_id = |node: &Arc<Node>| node.id.eq_ignore_ascii_case(&wanted.id);
-    if wanted.id.is_empty() || of_name.is_some_and(has_id) {
-        return of_name;
+    let has_id = |node: &Arc<Node>| node.id.eq_ignore_ascii_case(&target.id);
+    if target.id.is_empty() || by_name.is_some_and(has_id) {
+        return by_name;
     }
-    let (first, _) = store.nodes_by_id.range(&node_id_prefix(scope, &wanted.id)).next()?;
+    let (first, _) = store.nodes_by_id.range(&node_id_prefix(scope, &target.id)).next()?;
     store.nodes.get(&node_of_id_index(first)?).filter(|node| has_id(node))
 }

@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use model::{KvEntry, TxnResult, txn::KvVerb};
 
-use super::Done;
+use super::OperationResult;
 use crate::{
-    Refusal, Reply,
+    ApplyError, Reply,
     apply::{kv, transaction::Transaction},
     keys::{kv_key, kv_prefix},
 };
 
-pub(super) fn apply(tx: &mut Transaction<'_>, verb: KvVerb, entry: &KvEntry) -> Done {
+pub(super) fn apply(tx: &mut Transaction<'_>, verb: KvVerb, entry: &KvEntry) -> OperationResult {
     let (tenancy, name) = (entry.tenancy(), &entry.key);
     let key = kv_key(&tenancy, name);
     let stored = || tx.store.kv.get(&key).cloned();
@@ -47,9 +47,9 @@ pub(super) fn apply(tx: &mut Transaction<'_>, verb: KvVerb, entry: &KvEntry) -> 
         | KvVerb::DeleteCas => write(tx, verb, entry)?,
     }
     // Results of writes and checks omit the value.
-    let left = tx.store.kv.get(&key);
-    let plain = left.map(|row| KvEntry { value: Vec::new(), ..KvEntry::clone(row) });
-    Ok(plain.map(|row| TxnResult::Kv(Arc::new(row))).into_iter().collect())
+    let row_after = tx.store.kv.get(&key);
+    let without_value = row_after.map(|row| KvEntry { value: Vec::new(), ..KvEntry::clone(row) });
+    Ok(without_value.map(|row| TxnResult::Kv(Arc::new(row))).into_iter().collect())
 }
 
 fn write(tx: &mut Transaction<'_>, verb: KvVerb, entry: &KvEntry) -> Result<(), String> {
@@ -73,12 +73,12 @@ fn write(tx: &mut Transaction<'_>, verb: KvVerb, entry: &KvEntry) -> Result<(), 
             Err(format!("failed to {}", problem.replace("{}", &format!("{name:?}"))))
         }
         Ok(_) => Ok(()),
-        Err(refusal) => Err(Refusal::to_string(&refusal)),
+        Err(error) => Err(ApplyError::to_string(&error)),
     }
 }
 
-fn check_index(wanted: &KvEntry, stored: Option<&KvEntry>) -> Result<(), String> {
-    let (name, index) = (&wanted.key, wanted.modify_index);
+fn check_index(expected: &KvEntry, stored: Option<&KvEntry>) -> Result<(), String> {
+    let (name, index) = (&expected.key, expected.modify_index);
     match stored.map(|row| row.modify_index) {
         None => Err(format!("failed to check index, key {name:?} doesn't exist")),
         Some(found) if found != index => Err(format!(
@@ -88,8 +88,8 @@ fn check_index(wanted: &KvEntry, stored: Option<&KvEntry>) -> Result<(), String>
     }
 }
 
-fn check_session(wanted: &KvEntry, stored: Option<&KvEntry>) -> Result<(), String> {
-    let (name, session) = (&wanted.key, &wanted.session);
+fn check_session(expected: &KvEntry, stored: Option<&KvEntry>) -> Result<(), String> {
+    let (name, session) = (&expected.key, &expected.session);
     match stored.map(|row| &row.session) {
         None => Err(format!("failed to check session, key {name:?} doesn't exist")),
         Some(found) if found != session => Err(format!(

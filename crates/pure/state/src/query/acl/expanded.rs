@@ -17,8 +17,8 @@ pub(super) fn expanded_token(
     accessor: &str,
 ) -> Option<ExpandedToken> {
     let token = read::token(reader, &acl_key(tenancy, accessor))?;
-    let own = token.roles.iter().filter_map(|link| read::role(reader, tenancy, &link.id));
-    let mut roles: Vec<Arc<Role>> = own.collect();
+    let token_roles = token.roles.iter().filter_map(|link| read::role(reader, tenancy, &link.id));
+    let mut roles: Vec<Arc<Role>> = token_roles.collect();
     let mut policies: Vec<Arc<Policy>> = Vec::new();
     let mut ids = BTreeSet::new();
     let mut add = |policy: Arc<Policy>| {
@@ -26,14 +26,14 @@ pub(super) fn expanded_token(
             policies.push(policy);
         }
     };
-    let (default_policies, default_roles) = defaults_of(reader, tenancy);
+    let (default_policies, default_roles) = namespace_defaults(reader, tenancy);
     for role in default_roles {
-        if !roles.iter().any(|known| known.id == role.id) {
+        if !roles.iter().any(|existing| existing.id == role.id) {
             roles.push(role);
         }
     }
-    let of_roles = roles.iter().map(|role| (role.tenancy(), &role.grants));
-    for (tenancy, grants) in [(tenancy.clone(), &token.grants)].into_iter().chain(of_roles) {
+    let role_grants = roles.iter().map(|role| (role.tenancy(), &role.grants));
+    for (tenancy, grants) in [(tenancy.clone(), &token.grants)].into_iter().chain(role_grants) {
         read::linked_policies(reader, &tenancy, &grants.policies).into_iter().for_each(&mut add);
         templates(grants).for_each(|template| add(Arc::new(template.policy(&tenancy))));
     }
@@ -43,7 +43,10 @@ pub(super) fn expanded_token(
 
 /// The default policies and roles of a namespace. Links are resolved in that namespace first,
 /// then in the default namespace.
-fn defaults_of(reader: &Reader<'_>, tenancy: &Tenancy) -> (Vec<Arc<Policy>>, Vec<Arc<Role>>) {
+fn namespace_defaults(
+    reader: &Reader<'_>,
+    tenancy: &Tenancy,
+) -> (Vec<Arc<Policy>>, Vec<Arc<Role>>) {
     let Some(namespace) = reader.namespace(tenancy) else { return Default::default() };
     let tenancies = [tenancy.clone(), Tenancy::of_partition(&tenancy.partition)];
     let policy = |link: &Link| {

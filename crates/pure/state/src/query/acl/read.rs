@@ -43,7 +43,7 @@ pub(super) fn roles(reader: &Reader<'_>, tenancy: &Tenancy, policy: &str) -> Vec
     let mut roles = rows(reader, &reader.store.acl_roles, tenancy);
     roles.retain(|role| policy.is_empty() || has_link(&role.grants.policies, policy));
     roles.sort_by(|a, b| a.name.cmp(&b.name));
-    named_roles(reader, tenancy, roles)
+    resolve_role_links(reader, tenancy, roles)
 }
 
 pub(super) fn token(reader: &Reader<'_>, key: &Key) -> Option<Arc<Token>> {
@@ -62,8 +62,12 @@ pub(super) fn rows<V>(reader: &Reader<'_>, table: &Table<V>, tenancy: &Tenancy) 
     table.range(&prefix).map(|(_, row)| row.value.clone()).collect()
 }
 
-fn named_roles(reader: &Reader<'_>, tenancy: &Tenancy, roles: Vec<Arc<Role>>) -> Vec<Arc<Role>> {
-    let policies = names(&rows(reader, &reader.store.acl_policies, tenancy), link_to);
+fn resolve_role_links(
+    reader: &Reader<'_>,
+    tenancy: &Tenancy,
+    roles: Vec<Arc<Role>>,
+) -> Vec<Arc<Role>> {
+    let policies = links_by_id(&rows(reader, &reader.store.acl_policies, tenancy), link_to);
     let named =
         |role: Arc<Role>| Arc::new(with_policies(&role, named(&role.grants.policies, &policies)));
     roles.into_iter().map(named).collect()
@@ -88,10 +92,10 @@ pub(super) fn tokens(
         (policy.is_empty() || has_link(&token.grants.policies, policy))
             && (role.is_empty() || has_link(&token.roles, role))
             && (auth_method.is_empty() || token.auth_method.eq_ignore_ascii_case(auth_method))
-            && (service.is_empty() || speaks_for(token, service))
+            && (service.is_empty() || has_service_identity(token, service))
     });
-    let policies = names(&rows(reader, &reader.store.acl_policies, tenancy), link_to);
-    let roles = names(&rows(reader, &reader.store.acl_roles, tenancy), link_to_role);
+    let policies = links_by_id(&rows(reader, &reader.store.acl_policies, tenancy), link_to);
+    let roles = links_by_id(&rows(reader, &reader.store.acl_roles, tenancy), link_to_role);
     let with_names = |token: Arc<Token>| {
         let mut token = Token::clone(&token);
         token.grants.policies = named(&token.grants.policies, &policies);
@@ -130,17 +134,18 @@ impl Store {
     }
 
     /// Returns the earliest expiration time of any token.
-    pub fn next_acl_token_end(&self) -> Option<Timestamp> {
+    pub fn next_acl_token_expiration(&self) -> Option<Timestamp> {
         let (_, row) = self.acl_token_ends.rows.get_min()?;
         self.acl_tokens.get(&row.value)?.expiration_time
     }
 }
 
-fn speaks_for(token: &Token, service: &str) -> bool {
+fn has_service_identity(token: &Token, service: &str) -> bool {
     let name = |template: TemplatedPolicy| Some(template.template_variables?.name);
-    let own = token.grants.service_identities.iter().map(|identity| identity.service_name.clone());
+    let identities =
+        token.grants.service_identities.iter().map(|identity| identity.service_name.clone());
     let templates = token.grants.templated_policies.iter().cloned().filter_map(name);
-    own.chain(templates).any(|name| name.eq_ignore_ascii_case(service))
+    identities.chain(templates).any(|name| name.eq_ignore_ascii_case(service))
 }
 
 fn has_link(links: &[Link], id: &str) -> bool {
@@ -155,12 +160,12 @@ fn link_to_role(role: &Role) -> Link {
     Link { id: role.id.clone(), name: role.name.clone() }
 }
 
-fn names<V>(rows: &[Arc<V>], link: fn(&V) -> Link) -> BTreeMap<Str, Link> {
+fn links_by_id<V>(rows: &[Arc<V>], link: fn(&V) -> Link) -> BTreeMap<Str, Link> {
     rows.iter().map(|row| link(row)).map(|link| (link.id.clone(), link)).collect()
 }
 
-fn named(links: &[Link], names: &BTreeMap<Str, Link>) -> Vec<Link> {
-    links.iter().filter_map(|link| names.get(&link.id)).cloned().collect()
+fn named(links: &[Link], links_by_id: &BTreeMap<Str, Link>) -> Vec<Link> {
+    links.iter().filter_map(|link| links_by_id.get(&link.id)).cloned().collect()
 }
 
 fn with_policies(role: &Role, policies: Vec<Link>) -> Role {

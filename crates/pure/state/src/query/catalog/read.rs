@@ -10,7 +10,7 @@ use std::{
 
 use model::{
     CheckServiceNode, HealthCheck, Node, NodeService, Scope, Str,
-    tenancy::{DEFAULT, covers},
+    tenancy::{DEFAULT, namespace_matches},
 };
 
 use crate::{
@@ -44,7 +44,7 @@ impl Reader<'_> {
     ) -> BTreeMap<Str, Vec<Str>> {
         let mut names: BTreeMap<Str, BTreeSet<Str>> = BTreeMap::new();
         for (_, service) in self.range(&self.store.services, &scope_prefix(scope)) {
-            if covers(namespace, &service.namespace) {
+            if namespace_matches(namespace, &service.namespace) {
                 names.entry(service.service.clone()).or_default().extend(service.tags.clone());
             }
         }
@@ -60,7 +60,8 @@ impl Reader<'_> {
         let key = node_key(scope, node);
         let row = self.get(&self.store.nodes, &key)?.clone();
         let services = self.range(&self.store.services, &key).into_iter().map(|(_, row)| row);
-        let services = services.filter(|service| covers(namespace, &service.namespace)).cloned();
+        let services =
+            services.filter(|service| namespace_matches(namespace, &service.namespace)).cloned();
         Some((row, services.collect()))
     }
 
@@ -104,14 +105,17 @@ impl Reader<'_> {
         let mut checks = self.range(&self.store.checks, &prefix).into_iter().peekable();
         let mut instances = Vec::with_capacity(services.len());
         for (key, node) in nodes {
-            let here = ChecksOfNode::new(below(&mut checks, key));
-            let own: Vec<&Arc<HealthCheck>> = here.of(DEFAULT, "").collect();
-            for service in below(&mut services, key) {
-                if !covers(namespace, &service.namespace) {
+            let checks_by_instance = ChecksOfNode::new(rows_under(&mut checks, key));
+            let node_checks: Vec<&Arc<HealthCheck>> = checks_by_instance.of(DEFAULT, "").collect();
+            for service in rows_under(&mut services, key) {
+                if !namespace_matches(namespace, &service.namespace) {
                     continue;
                 }
-                let all = own.iter().copied().chain(here.of(&service.namespace, &service.id));
-                let checks = in_order(all.cloned().collect());
+                let all = node_checks
+                    .iter()
+                    .copied()
+                    .chain(checks_by_instance.of(&service.namespace, &service.id));
+                let checks = sort_checks(all.cloned().collect());
                 let (node, service) = (node.clone(), service.clone());
                 instances.push(CheckServiceNode { node, service, checks });
             }
@@ -129,7 +133,9 @@ impl Reader<'_> {
         };
         // Proxies need not have the tags of their services.
         let is_tagged = |service: &NodeService| {
-            let has = |tag: &Str| service.tags.iter().any(|own| own.eq_ignore_ascii_case(tag));
+            let has = |tag: &Str| {
+                service.tags.iter().any(|service_tag| service_tag.eq_ignore_ascii_case(tag))
+            };
             *connect || tags.iter().all(has)
         };
         self.range(table, &name_prefix(scope, namespace, name))
@@ -215,26 +221,26 @@ impl Reader<'_> {
 
 fn instance(reader: &Reader<'_>, scope: &Scope, key: &Key) -> Option<CheckServiceNode> {
     let service = reader.get(&reader.store.services, key)?;
-    let row = reader.get(&reader.store.nodes, &node_of(key)?)?;
-    let mut checks = checks_of(reader, scope, &row.node, DEFAULT, "");
+    let row = reader.get(&reader.store.nodes, &node_key_from_instance(key)?)?;
+    let mut checks = instance_checks(reader, scope, &row.node, DEFAULT, "");
     // An instance's checks are indexed below its own key.
-    checks.extend(checks_at(reader, key));
+    checks.extend(checks_with_prefix(reader, key));
     let (node, service) = (row.clone(), service.clone());
-    Some(CheckServiceNode { node, service, checks: in_order(checks) })
+    Some(CheckServiceNode { node, service, checks: sort_checks(checks) })
 }
 
 /// The checks of an instance, or the node's own checks if `service_id` is empty.
-fn checks_of(
+fn instance_checks(
     reader: &Reader<'_>,
     scope: &Scope,
     node: &str,
     namespace: &str,
     service_id: &str,
 ) -> Vec<Arc<HealthCheck>> {
-    checks_at(reader, &checks_of_instance(scope, node, namespace, service_id))
+    checks_with_prefix(reader, &checks_of_instance(scope, node, namespace, service_id))
 }
 
-fn checks_at(reader: &Reader<'_>, prefix: &Key) -> Vec<Arc<HealthCheck>> {
+fn checks_with_prefix(reader: &Reader<'_>, prefix: &Key) -> Vec<Arc<HealthCheck>> {
     reader
         .range(&reader.store.checks_by_instance, prefix)
         .into_iter()
@@ -258,20 +264,20 @@ impl<'r> ChecksOfNode<'r> {
     }
 
     fn of(&self, namespace: &str, id: &str) -> impl Iterator<Item = &'r Arc<HealthCheck>> {
-        let wanted = (fold(id), namespace);
-        let first = self.0.partition_point(|(instance, _)| *instance < wanted);
-        let found = self.0.iter().skip(first).take_while(move |(instance, _)| *instance == wanted);
+        let target = (fold(id), namespace);
+        let first = self.0.partition_point(|(instance, _)| *instance < target);
+        let found = self.0.iter().skip(first).take_while(move |(instance, _)| *instance == target);
         found.map(|(_, check)| *check)
     }
 }
 
 /// Node checks have no namespace and appear in all of them.
 fn is_in_namespace(check: &HealthCheck, namespace: &str) -> bool {
-    check.service_id.is_empty() || covers(namespace, &check.namespace)
+    check.service_id.is_empty() || namespace_matches(namespace, &check.namespace)
 }
 
 /// Advances a sorted iterator to the rows under the key `node`, and yields them.
-fn below<'r, V: 'r>(
+fn rows_under<'r, V: 'r>(
     rows: &mut Peekable<impl Iterator<Item = (&'r Key, &'r Arc<V>)>>,
     node: &Key,
 ) -> impl Iterator<Item = &'r Arc<V>> {
@@ -279,12 +285,12 @@ fn below<'r, V: 'r>(
     std::iter::from_fn(move || rows.next_if(|(key, _)| key.starts_with(node)).map(|(_, row)| row))
 }
 
-fn in_order(mut checks: Vec<Arc<HealthCheck>>) -> Vec<Arc<HealthCheck>> {
+fn sort_checks(mut checks: Vec<Arc<HealthCheck>>) -> Vec<Arc<HealthCheck>> {
     checks.sort_by(|a, b| a.check_id.cmp(&b.check_id));
     checks
 }
 
 /// The node key within an instance key.
-fn node_of(instance: &Key) -> Option<Key> {
+fn node_key_from_instance(instance: &Key) -> Option<Key> {
     instance.pick::<5>(&[0, 1, 2])
 }

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use super::*;
 use crate::{
     Command, Envelope, FORMAT, RequestId, Store,
-    query::{self, NoQuery, Query},
+    query::{self, Query, QueryLookupError},
 };
 
 fn authorizer(rules: &str) -> Authorizer {
@@ -23,8 +23,8 @@ fn authorizer(rules: &str) -> Authorizer {
 /// The result for a token with these rules, and whether it was filtered.
 fn run<Q: StoreQuery>(store: &Store, rules: &str, query: &Q) -> (Q::Rows, bool) {
     let authorizer = authorizer(rules);
-    let reader = Reader::with_rights(store, &authorizer);
-    (reader.query(query), reader.is_cut())
+    let reader = Reader::with_authorizer(store, &authorizer);
+    (reader.query(query), reader.filtered_by_acls())
 }
 
 const DEFAULT_SCOPE: fn() -> Scope = || Scope::local("default");
@@ -68,12 +68,12 @@ fn store() -> Store {
 }
 
 /// Like [`run`], and checks the result against the unfiltered one.
-fn seen<Q: StoreQuery>(rules: &str, query: &Q) -> (Q::Rows, bool) {
+fn run_checked<Q: StoreQuery>(rules: &str, query: &Q) -> (Q::Rows, bool) {
     let (authorizer, store) = (authorizer(rules), store());
-    let reader = Reader::with_rights(&store, &authorizer);
+    let reader = Reader::with_authorizer(&store, &authorizer);
     let rows = reader.query(query);
     let (all, index, _) = store.query_tracked(query);
-    let is_filtered = reader.is_cut();
+    let is_filtered = reader.filtered_by_acls();
     assert_eq!(is_filtered, rows != all, "{rows:?}");
     assert!(!(is_filtered && query.is_fully_visible(&all, &authorizer)), "{rows:?}");
     assert!(reader.finish().0 >= index, "the index must not reveal hidden rows");
@@ -87,7 +87,7 @@ fn rule(kind: &str, name: &str) -> String {
 fn instances(rules: &str, peer: &str) -> Vec<String> {
     let scope = Scope { peer: peer.into(), ..DEFAULT_SCOPE() };
     let query = query::InstanceList { scope, namespace: DEFAULT.into() };
-    let (rows, _) = seen(rules, &query);
+    let (rows, _) = run_checked(rules, &query);
     rows.iter().map(|row| row.service.id.to_string()).collect()
 }
 
@@ -116,7 +116,7 @@ fn imported_instances_require_service_write_or_read_all() {
 fn service_list_has_tags_of_visible_instances_only() {
     let query = query::ServiceList { scope: DEFAULT_SCOPE(), namespace: DEFAULT.into() };
     let names = |rules: &str| {
-        let (names, _) = seen(rules, &query);
+        let (names, _) = run_checked(rules, &query);
         serde_json::to_value(names).unwrap()
     };
     assert_eq!(names(&rule("service_prefix", "")), json!({}));
@@ -134,8 +134,8 @@ fn key_listing_shows_folders_with_readable_keys() {
             prefix: "".into(),
             separator: "/".into(),
         };
-        let (rows, is_cut) = seen(rules, &query);
-        (rows.iter().map(|row| row.name.to_string()).collect::<Vec<_>>(), is_cut)
+        let (rows, is_filtered) = run_checked(rules, &query);
+        (rows.iter().map(|row| row.name.to_string()).collect::<Vec<_>>(), is_filtered)
     };
     let all = ["a/", "b", "c/"].map(str::to_owned).to_vec();
     assert_eq!(listing(&rule("key_prefix", "")), (all, false));
@@ -151,7 +151,7 @@ fn checks_require_node_and_service_read() {
         state: "any".into(),
     };
     let checks = |rules: &str| {
-        let (rows, _) = seen(rules, &query);
+        let (rows, _) = run_checked(rules, &query);
         rows.iter().map(|row| row.check_id.to_string()).collect::<Vec<_>>()
     };
     assert_eq!(checks(&rule("node", "n1")), ["alive"]);
@@ -169,8 +169,9 @@ fn intention_is_visible_from_source_and_destination() {
         };
         json!(rows.iter().map(sources).collect::<Vec<_>>())
     }
-    let all = query::IntentionList { tenancy: Tenancy::everywhere("default") };
-    let to_db = query::IntentionsTo { services: vec![model::intention::Service::plain("db")] };
+    let all = query::IntentionList { tenancy: Tenancy::all_namespaces("default") };
+    let to_db =
+        query::IntentionsTo { services: vec![model::intention::Service::in_default_tenancy("db")] };
     for (service, expected) in
         [("db", json!([["web", "shop"]])), ("web", json!([["web"]])), ("other", json!([]))]
     {
@@ -185,8 +186,8 @@ fn acl_objects_require_read_and_secrets_require_write() {
     let mut store = store();
     let team = Tenancy { namespace: "team".into(), ..Tenancy::default() };
     let namespace = json!({"NamespacePut": {"namespace": {"Name": "team"}, "create": true}});
-    let method = |place: &Tenancy| {
-        let mut method = AuthMethod { name: "m".into(), ..AuthMethod::new(place) };
+    let method = |tenancy: &Tenancy| {
+        let mut method = AuthMethod { name: "m".into(), ..AuthMethod::new(tenancy) };
         method.config.0.insert("OIDCClientSecret".to_owned(), json!("hunter2"));
         Command::Acl(crate::AclCommand::AuthMethodPut(method))
     };
@@ -197,18 +198,18 @@ fn acl_objects_require_read_and_secrets_require_write() {
         let applied = store.apply(index, &Envelope { format: FORMAT, now: 1, request_id, command });
         applied.reply.accepted().unwrap();
     }
-    let query = query::AuthMethodList { tenancy: Tenancy::everywhere("default") };
+    let query = query::AuthMethodList { tenancy: Tenancy::all_namespaces("default") };
     assert!(query.is_filtered());
-    let seen = |rules: &str| {
+    let run_checked = |rules: &str| {
         let (rows, _) = run(&store, rules, &query);
         let secret = |row: &Arc<AuthMethod>| row.config.0["OIDCClientSecret"].clone();
         rows.iter().map(|row| json!([row.namespace, secret(row)])).collect::<Vec<_>>()
     };
-    let of_team = |level: &str| format!("namespace \"team\" {{ acl = \"{level}\" }}");
-    assert_eq!(seen(&of_team("read")), [json!(["team", REDACTED])]);
-    assert_eq!(seen(&of_team("write")), [json!(["team", "hunter2"])]);
-    let both = format!("acl = \"write\" {}", of_team("read"));
-    assert_eq!(seen(&both), [json!(["default", "hunter2"]), json!(["team", REDACTED])]);
+    let team_rules = |level: &str| format!("namespace \"team\" {{ acl = \"{level}\" }}");
+    assert_eq!(run_checked(&team_rules("read")), [json!(["team", REDACTED])]);
+    assert_eq!(run_checked(&team_rules("write")), [json!(["team", "hunter2"])]);
+    let both = format!("acl = \"write\" {}", team_rules("read"));
+    assert_eq!(run_checked(&both), [json!(["default", "hunter2"]), json!(["team", REDACTED])]);
 }
 
 /// acl/A-27
@@ -220,13 +221,13 @@ fn token_secret_is_redacted_without_acl_write() {
     };
 
     use crate::{AclCommand, query::TokenFilter};
-    let (mut store, place) = (store(), Tenancy::default());
-    let token = Token::new(&place, "a".into(), Secret::new("hunter2".to_owned()));
+    let (mut store, tenancy) = (store(), Tenancy::default());
+    let token = Token::new(&tenancy, "a".into(), Secret::new("hunter2".to_owned()));
     let command = Command::Acl(AclCommand::TokenPut { token, create: true });
     let (index, request_id) = (store.index() + 1, RequestId(2, 1));
     store.apply(index, &Envelope { format: FORMAT, now: 1, request_id, command });
     let secrets = |rules: &str| {
-        let tenancy = || place.clone();
+        let tenancy = || tenancy.clone();
         let list = query::TokenList { tenancy: tenancy(), filter: TokenFilter::default() };
         let one = query::TokenGet { tenancy: tenancy(), accessor: "a".into() };
         let expanded = query::TokenGetExpanded { tenancy: tenancy(), accessor: "a".into() };
@@ -244,11 +245,11 @@ fn token_secret_is_redacted_without_acl_write() {
 #[test]
 fn denied_subquery_returns_empty_result() {
     let query = query::PeeringList { partition: "default".into() };
-    let rights = Authorizer::new(Rules::default(), DefaultPolicy::Deny);
+    let authorizer = Authorizer::new(Rules::default(), DefaultPolicy::Deny);
     let store = store();
-    let reader = Reader::with_rights(&store, &rights);
+    let reader = Reader::with_authorizer(&store, &authorizer);
     assert_eq!(reader.query(&query), []);
-    assert!(reader.is_cut());
+    assert!(reader.filtered_by_acls());
 }
 
 #[test]
@@ -266,11 +267,11 @@ fn prepared_queries_are_filtered_and_tokens_redacted() {
     }
 
     let listed = |rules: &str| {
-        let (rows, is_cut) =
+        let (rows, is_filtered) =
             run(&store, rules, &query::PreparedQueryList { partition: "default".into() });
 
         let shown = rows.iter().map(|row| format!("{}{}", row.id, row.token.expose()));
-        (shown.collect::<Vec<_>>().join(" "), is_cut)
+        (shown.collect::<Vec<_>>().join(" "), is_filtered)
     };
     assert_eq!(listed(""), (String::new(), true));
     assert_eq!(listed(&rule("query", "geo")), ("1<hidden>".to_owned(), false));
@@ -281,8 +282,8 @@ fn prepared_queries_are_filtered_and_tokens_redacted() {
         let found = run(&store, rules, &query).0;
         found.map(|query| query.id.to_string())
     };
-    assert_eq!(one("", "1"), Err(NoQuery::Hidden));
-    assert_eq!((one("", "2"), one("", "3")), (Ok("2".to_owned()), Err(NoQuery::Unknown)));
+    assert_eq!(one("", "1"), Err(QueryLookupError::Hidden));
+    assert_eq!((one("", "2"), one("", "3")), (Ok("2".to_owned()), Err(QueryLookupError::Unknown)));
 }
 
 #[test]
@@ -295,9 +296,9 @@ fn result_is_fully_visible_if_every_row_is() {
     let keys = query::KvList { tenancy: Tenancy::default(), prefix: "a/".into() };
     let services = rule("service_prefix", "") + &rule("node_prefix", "");
     fn check(store: &Store, query: &impl StoreQuery, rules: &str) {
-        let is_whole =
+        let is_fully_visible =
             |rules: &str| query.is_fully_visible(&store.query(query), &authorizer(rules));
-        assert!(is_whole(rules) && !is_whole(""), "{query:?}");
+        assert!(is_fully_visible(rules) && !is_fully_visible(""), "{query:?}");
     }
     check(&store, &instances, &services);
     check(&store, &checks, &services);

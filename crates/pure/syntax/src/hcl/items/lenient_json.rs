@@ -15,7 +15,7 @@ pub(super) fn parse(text: &str) -> Result<Document, HclError> {
     // The caller has seen the opening brace.
     parser.next()?;
     let items = flattened(parser.object(1)?);
-    parser.skip_blanks();
+    parser.skip_whitespace();
     if parser.cursor.peek().is_some() {
         parser.note_skipped("the outermost object has ended, and the rest is ignored");
     }
@@ -124,13 +124,13 @@ impl Parser<'_> {
         self.document.skipped.get_or_insert_with(|| position.error(message));
     }
 
-    fn skip_blanks(&mut self) {
+    fn skip_whitespace(&mut self) {
         self.cursor.take_while(|c| matches!(c, ' ' | '\t' | '\n' | '\r'));
         self.position = self.cursor.position();
     }
 
     fn next(&mut self) -> Result<Token, HclError> {
-        self.skip_blanks();
+        self.skip_whitespace();
         let Some(first) = self.cursor.peek() else { return Ok(Token::End) };
         if crate::hcl::number::starts(self.cursor.rest()) {
             return self.number().map(Token::Number);

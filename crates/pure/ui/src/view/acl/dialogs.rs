@@ -3,14 +3,14 @@
 use askama::{Template, filters::HtmlSafe};
 use syntax::shell::quoted;
 
-use super::{list::is_own, to_list, to_one};
+use super::{list::is_current_token, to_list, to_object};
 use crate::{
     command::Commands,
-    facts::{Acls, TokenRow},
-    look::Look,
-    page::{Dialog, Noun},
+    context::RenderContext,
+    data::{Acls, TokenRow},
+    page::{AclKind, Dialog},
     url,
-    view::{answer::Answer, delete::Delete},
+    view::{delete::DeleteDialog, form_error::FormError},
 };
 
 /// The dialog that clones a token.
@@ -28,48 +28,54 @@ struct CloneToken<'a> {
 impl HtmlSafe for CloneToken<'_> {}
 
 /// Renders the dialog over a list, if the URL opens one.
-pub(super) fn of_list(look: &Look<'_>, acls: &Acls) -> Option<String> {
-    let (Dialog::Delete(id) | Dialog::Clone(id)) = look.dialog()? else { return None };
+pub(super) fn for_list(context: &RenderContext<'_>, acls: &Acls) -> Option<String> {
+    let (Dialog::Delete(id) | Dialog::Clone(id)) = context.dialog()? else { return None };
     match acls {
-        Acls::Tokens(all) => {
-            of_token(look, all.iter().find(|one| one.accessor == *id)?, to_list(look, Noun::Tokens))
-        }
+        Acls::Tokens(all) => for_token(
+            context,
+            all.iter().find(|one| one.accessor == *id)?,
+            to_list(context, AclKind::Tokens),
+        ),
         Acls::Policies(all) => {
             let policy = all.iter().find(|one| one.id == *id && !one.is_builtin())?;
-            let back = to_list(look, Noun::Policies);
-            Some(delete(look, Noun::Policies, id, &policy.name, back).to_string())
+            let back = to_list(context, AclKind::Policies);
+            Some(delete(context, AclKind::Policies, id, &policy.name, back).to_string())
         }
         Acls::Roles(all) => {
             let role = all.iter().find(|one| one.id == *id)?;
-            let back = to_list(look, Noun::Roles);
-            Some(delete(look, Noun::Roles, id, &role.name, back).to_string())
+            let back = to_list(context, AclKind::Roles);
+            Some(delete(context, AclKind::Roles, id, &role.name, back).to_string())
         }
         _ => None,
     }
 }
 
 /// Renders the dialog for a token over the page at `back`.
-pub(super) fn of_token(look: &Look<'_>, token: &TokenRow, back: String) -> Option<String> {
+pub(super) fn for_token(
+    context: &RenderContext<'_>,
+    token: &TokenRow,
+    back: String,
+) -> Option<String> {
     let id = &*token.accessor;
-    match look.dialog()? {
-        Dialog::Delete(_) if !is_own(look, token) => {
-            Some(delete(look, Noun::Tokens, id, token.name(), back).to_string())
+    match context.dialog()? {
+        Dialog::Delete(_) if !is_current_token(context, token) => {
+            Some(delete(context, AclKind::Tokens, id, token.name(), back).to_string())
         }
         Dialog::Clone(_) => {
-            let call = look.call(&format!("/v1/acl/token/{}/clone", url::segment(id)));
+            let call = context.call(&format!("/v1/acl/token/{}/clone", url::segment(id)));
             let dialog = CloneToken {
                 token,
                 back,
-                then: look.to("acls/tokens/{AccessorID}"),
+                then: context.to("acls/tokens/{AccessorID}"),
                 commands: Commands::new(format!(
                     "consul acl token clone -accessor-id {}",
                     quoted(id)
                 ))
-                .follow("flags", "")
-                .then(look.flags())
-                .and(look.curl("--request PUT --data "))
-                .follow("body", "'{}'")
-                .then(format!(" {}", quoted(&look.url(&call)))),
+                .append_bound("flags", "")
+                .then(context.flags())
+                .and(context.curl("--request PUT --data "))
+                .append_bound("body", "'{}'")
+                .then(format!(" {}", quoted(&context.url(&call)))),
                 call,
             };
             Some(dialog.to_string())
@@ -79,35 +85,46 @@ pub(super) fn of_token(look: &Look<'_>, token: &TokenRow, back: String) -> Optio
 }
 
 /// Builds the confirmation dialog for deleting an ACL object.
-pub(super) fn delete(look: &Look<'_>, noun: Noun, id: &str, name: &str, back: String) -> Delete {
-    let (kind, flag, warning) = match noun {
-        Noun::Tokens | Noun::AuthMethods => {
+pub(super) fn delete(
+    context: &RenderContext<'_>,
+    acl_kind: AclKind,
+    id: &str,
+    name: &str,
+    back: String,
+) -> DeleteDialog {
+    let (kind, flag, warning) = match acl_kind {
+        AclKind::Tokens | AclKind::AuthMethods => {
             ("token", "accessor-id", "Requests that use this token will be rejected immediately.")
         }
-        Noun::Policies => {
+        AclKind::Policies => {
             ("policy", "id", "Tokens and roles linked to this policy lose its permissions.")
         }
-        Noun::Roles => ("role", "id", "Tokens linked to this role lose its permissions."),
+        AclKind::Roles => ("role", "id", "Tokens linked to this role lose its permissions."),
     };
-    let call = look.call(&format!("/v1/acl/{kind}/{}", url::segment(id)));
-    Delete {
+    let call = context.call(&format!("/v1/acl/{kind}/{}", url::segment(id)));
+    DeleteDialog {
         name: format!("{kind} {name}"),
         warning,
-        losses: Vec::new(),
+        consequences: Vec::new(),
         back,
-        then: to_list(look, noun),
-        said: format!("Deleted {kind} {name}"),
+        then: to_list(context, acl_kind),
+        message: format!("Deleted {kind} {name}"),
         commands: Commands::new(format!(
             "consul acl {kind} delete -{flag} {}{}",
             quoted(id),
-            look.flags()
+            context.flags()
         ))
-        .and_delete(look, &call),
+        .and_delete(context, &call),
         call,
     }
 }
 
 /// Returns the URL that opens a dialog over an object's page.
-pub(super) fn to_dialog(look: &Look<'_>, noun: Noun, id: &str, dialog: &Dialog) -> String {
-    to_one(look, noun, id) + &dialog.query()
+pub(super) fn to_dialog(
+    context: &RenderContext<'_>,
+    acl_kind: AclKind,
+    id: &str,
+    dialog: &Dialog,
+) -> String {
+    to_object(context, acl_kind, id) + &dialog.query()
 }

@@ -8,10 +8,10 @@ use model::{
 use serde_json::json;
 use syntax::shell::quoted;
 
-use crate::{facts::Choices, look::Look, url::element_id, view::joined};
+use crate::{context::RenderContext, data::LinkChoices, url::element_id, view::joined};
 
 /// Number of choices above which a group gets a search box.
-const MANY: usize = 12;
+const SEARCH_THRESHOLD: usize = 12;
 
 /// The form fields shared by tokens and roles.
 #[derive(Clone, Debug, Template)]
@@ -29,7 +29,7 @@ struct Group {
     /// The API field that holds the list.
     field: &'static str,
     /// A text input for additional names, if the group accepts any.
-    word: Option<Word>,
+    word: Option<FreeTextInput>,
     choices: Vec<Choice>,
 }
 
@@ -47,7 +47,7 @@ struct Choice {
 
 /// Patterns for a free-text input, in which `$` stands for each name that the user enters.
 #[derive(Clone, Debug)]
-struct Word {
+struct FreeTextInput {
     piece: String,
     flag: &'static str,
     /// Pattern of the flag's value.
@@ -58,10 +58,10 @@ impl Fields {
     /// Builds the fields. `roles` holds the linked roles, or `None` in a role's form.
     /// `template_flag` is the CLI flag for a templated policy in this form's command.
     pub(super) fn new(
-        look: &Look<'_>,
+        context: &RenderContext<'_>,
         grants: &Grants,
         roles: Option<&[Link]>,
-        choices: &Choices,
+        choices: &LinkChoices,
         template_flag: &str,
     ) -> Self {
         let mut groups =
@@ -83,13 +83,13 @@ impl Fields {
             is_chosen: true,
         };
         let services = grants.service_identities.iter().map(|one| {
-            let word = with_places(&one.service_name, &one.datacenters);
-            chosen("-service-identity", service(one), &word, text(one))
+            let word = flag_with_datacenters(&one.service_name, &one.datacenters);
+            chosen("-service-identity", service(one), &word, to_json(one))
         });
         groups.push(Group {
             title: "Service identities",
             field: "ServiceIdentities",
-            word: Some(Word {
+            word: Some(FreeTextInput {
                 piece: json!({"ServiceName": "$"}).to_string(),
                 flag: "-service-identity",
                 value: "$".to_owned(),
@@ -98,13 +98,13 @@ impl Fields {
         });
         let nodes = grants.node_identities.iter().map(|one| {
             let word = format!("{}:{}", one.node_name, one.datacenter);
-            chosen("-node-identity", node(one), &word, text(one))
+            chosen("-node-identity", node(one), &word, to_json(one))
         });
-        let datacenter = &*look.shell.datacenter;
+        let datacenter = &*context.shell.datacenter;
         groups.push(Group {
             title: "Node identities",
             field: "NodeIdentities",
-            word: Some(Word {
+            word: Some(FreeTextInput {
                 piece: json!({"NodeName": "$", "Datacenter": datacenter}).to_string(),
                 flag: "-node-identity",
                 value: format!("$:{datacenter}"),
@@ -117,7 +117,7 @@ impl Fields {
 
 impl Group {
     const fn is_long(&self) -> bool {
-        self.choices.len() > MANY
+        self.choices.len() > SEARCH_THRESHOLD
     }
 }
 
@@ -149,7 +149,7 @@ fn templates(flag: &str, chosen: &[TemplatedPolicy]) -> Vec<Choice> {
                 quoted(&policy.template_name),
                 variable.unwrap_or_default()
             ),
-            piece: text(policy),
+            piece: to_json(policy),
             is_chosen,
         }
     };
@@ -175,11 +175,11 @@ pub(super) fn summary(grants: &Grants, roles: &[Link]) -> String {
 }
 
 fn service(one: &ServiceIdentity) -> String {
-    in_places(&one.service_name, &one.datacenters)
+    label_with_datacenters(&one.service_name, &one.datacenters)
 }
 
 fn node(one: &NodeIdentity) -> String {
-    in_places(&one.node_name, std::slice::from_ref(&one.datacenter))
+    label_with_datacenters(&one.node_name, std::slice::from_ref(&one.datacenter))
 }
 
 fn template(one: &TemplatedPolicy) -> String {
@@ -189,10 +189,10 @@ fn template(one: &TemplatedPolicy) -> String {
         }
         _ => one.template_name.to_string(),
     };
-    in_places(&name, &one.datacenters)
+    label_with_datacenters(&name, &one.datacenters)
 }
 
-fn in_places(name: &str, datacenters: &[Str]) -> String {
+fn label_with_datacenters(name: &str, datacenters: &[Str]) -> String {
     if datacenters.is_empty() {
         name.to_owned()
     } else {
@@ -200,11 +200,11 @@ fn in_places(name: &str, datacenters: &[Str]) -> String {
     }
 }
 
-fn with_places(name: &str, datacenters: &[Str]) -> String {
-    let places: Vec<&str> = datacenters.iter().map(|name| &**name).collect();
-    if places.is_empty() { name.to_owned() } else { format!("{name}:{}", places.join(",")) }
+fn flag_with_datacenters(name: &str, datacenters: &[Str]) -> String {
+    let names: Vec<&str> = datacenters.iter().map(|name| &**name).collect();
+    if names.is_empty() { name.to_owned() } else { format!("{name}:{}", names.join(",")) }
 }
 
-fn text(value: &impl serde::Serialize) -> String {
+fn to_json(value: &impl serde::Serialize) -> String {
     serde_json::to_string(value).unwrap_or_default()
 }

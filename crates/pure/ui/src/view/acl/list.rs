@@ -3,20 +3,20 @@
 use askama::Template;
 use model::acl::{AuthMethod, Policy, Role};
 
-use super::{dialogs, grants::summary, to_list, to_one};
+use super::{dialogs, grants::summary, to_list, to_object};
 use crate::{
     command::Commands,
-    facts::{Acls, Act, TokenRow},
-    look::Look,
-    page::{Dialog, List, Noun},
+    context::RenderContext,
+    data::{Acls, TokenRow, UiAction},
+    page::{AclKind, Dialog, ListOptions},
     url::element_id,
-    view::{ICONS, button::Button, foot::Foot, joined, menu::Menu},
+    view::{ICONS, button::Button, footer::ListFooter, joined, menu::Menu},
 };
 
 #[derive(Template)]
 #[template(path = "acls.html")]
 pub(super) struct View<'a> {
-    look: &'a Look<'a>,
+    context: &'a RenderContext<'a>,
     icons: &'static str,
     title: &'static str,
     tabs: Vec<Tab>,
@@ -24,7 +24,7 @@ pub(super) struct View<'a> {
     search: String,
     columns: &'static [&'static str],
     rows: Vec<Row>,
-    foot: Foot,
+    foot: ListFooter,
     commands: Commands,
     dialog: String,
 }
@@ -46,132 +46,150 @@ struct Row {
 }
 
 impl<'a> View<'a> {
-    pub(super) fn new(look: &'a Look<'a>, acls: &Acls) -> Self {
-        let (noun, columns, mut rows): (_, &[_], Vec<Row>) = match acls {
+    pub(super) fn new(context: &'a RenderContext<'a>, acls: &Acls) -> Self {
+        let (kind, columns, mut rows): (_, &[_], Vec<Row>) = match acls {
             Acls::Policies(all) => {
                 let columns = &["Datacenters", "Description"];
-                (Noun::Policies, columns, all.iter().map(|one| policy(look, one)).collect())
+                (AclKind::Policies, columns, all.iter().map(|one| policy(context, one)).collect())
             }
             Acls::Roles(all) => {
                 let columns = &["Policies and identities", "Description"];
-                (Noun::Roles, columns, all.iter().map(|one| role(look, one)).collect())
+                (AclKind::Roles, columns, all.iter().map(|one| role(context, one)).collect())
             }
             Acls::AuthMethods(all) => {
                 let columns = &["Type", "Description"];
-                (Noun::AuthMethods, columns, all.iter().map(|one| method(look, one)).collect())
+                (
+                    AclKind::AuthMethods,
+                    columns,
+                    all.iter().map(|one| method(context, one)).collect(),
+                )
             }
             Acls::Tokens(all) => {
                 let columns = &["Accessor ID", "Expires", "Roles and policies"];
-                (Noun::Tokens, columns, all.iter().map(|one| token(look, one)).collect())
+                (AclKind::Tokens, columns, all.iter().map(|one| token(context, one)).collect())
             }
-            _ => (Noun::Tokens, &[], Vec::new()),
+            _ => (AclKind::Tokens, &[], Vec::new()),
         };
-        let (list, path) = (&look.facts.page.list, format!("acls/{}", noun.path()));
-        rows.retain(|row| list.fits("", row.cells.iter().chain([&row.name]).map(|text| &**text)));
-        let add = Button::link(add_word(noun), to_list(look, noun) + "/create", lacking(look));
-        let (command, call) = match noun {
-            Noun::Tokens => ("consul acl token list", "/v1/acl/tokens"),
-            Noun::Policies => ("consul acl policy list", "/v1/acl/policies"),
-            Noun::Roles => ("consul acl role list", "/v1/acl/roles"),
-            Noun::AuthMethods => ("consul acl auth-method list", "/v1/acl/auth-methods"),
+        let (list, path) = (&context.data.page.list, format!("acls/{}", kind.path()));
+        rows.retain(|row| {
+            list.matches("", row.cells.iter().chain([&row.name]).map(|text| &**text))
+        });
+        let add = Button::link(
+            create_label(kind),
+            to_list(context, kind) + "/create",
+            missing_permission(context),
+        );
+        let (command, call) = match kind {
+            AclKind::Tokens => ("consul acl token list", "/v1/acl/tokens"),
+            AclKind::Policies => ("consul acl policy list", "/v1/acl/policies"),
+            AclKind::Roles => ("consul acl role list", "/v1/acl/roles"),
+            AclKind::AuthMethods => ("consul acl auth-method list", "/v1/acl/auth-methods"),
         };
         Self {
-            look,
+            context,
             icons: ICONS,
-            title: word(noun),
-            tabs: Noun::ALL
+            title: word(kind),
+            tabs: AclKind::ALL
                 .map(|other| Tab {
                     word: word(other),
-                    to: to_list(look, other),
-                    is_current: other == noun,
+                    to: to_list(context, other),
+                    is_current: other == kind,
                 })
                 .into(),
-            add: (noun != Noun::AuthMethods).then(|| add.main(true)),
-            search: look.to_list(&path, &List { text: "".into(), ..list.clone() }),
+            add: (kind != AclKind::AuthMethods).then(|| add.main(true)),
+            search: context.to_list(&path, &ListOptions { text: "".into(), ..list.clone() }),
             columns,
-            foot: Foot::cut(look, &path, &mut rows),
+            foot: ListFooter::truncate(context, &path, &mut rows),
             rows,
-            commands: Commands::new(format!("{command}{}", look.flags()))
-                .and_get(look, &look.call(call)),
-            dialog: dialogs::of_list(look, acls).unwrap_or_default(),
+            commands: Commands::new(format!("{command}{}", context.flags()))
+                .and_get(context, &context.call(call)),
+            dialog: dialogs::for_list(context, acls).unwrap_or_default(),
         }
     }
 }
 
-const fn word(noun: Noun) -> &'static str {
-    match noun {
-        Noun::Tokens => "Tokens",
-        Noun::Policies => "Policies",
-        Noun::Roles => "Roles",
-        Noun::AuthMethods => "Auth methods",
+const fn word(kind: AclKind) -> &'static str {
+    match kind {
+        AclKind::Tokens => "Tokens",
+        AclKind::Policies => "Policies",
+        AclKind::Roles => "Roles",
+        AclKind::AuthMethods => "Auth methods",
     }
 }
 
-const fn add_word(noun: Noun) -> &'static str {
-    match noun {
-        Noun::Tokens | Noun::AuthMethods => "Create token",
-        Noun::Policies => "Create policy",
-        Noun::Roles => "Create role",
+const fn create_label(kind: AclKind) -> &'static str {
+    match kind {
+        AclKind::Tokens | AclKind::AuthMethods => "Create token",
+        AclKind::Policies => "Create policy",
+        AclKind::Roles => "Create role",
     }
 }
 
-fn lacking(look: &Look<'_>) -> Option<String> {
-    look.lacking(Act::Administer)
+fn missing_permission(context: &RenderContext<'_>) -> Option<String> {
+    context.missing_permission(UiAction::ManageAcls)
 }
 
 /// Builds a row, and an empty action menu for it.
-fn row(look: &Look<'_>, noun: Noun, id: &str, name: &str, cells: Vec<String>) -> (Row, Menu) {
+fn row(
+    context: &RenderContext<'_>,
+    kind: AclKind,
+    id: &str,
+    name: &str,
+    cells: Vec<String>,
+) -> (Row, Menu) {
     let element = element_id("a", &[id]);
-    let menu = Menu::new(format!("{element}.name")).needing(lacking(look));
-    let to = to_one(look, noun, id);
+    let menu =
+        Menu::new(format!("{element}.name")).with_missing_permission(missing_permission(context));
+    let to = to_object(context, kind, id);
     (Row { id: element, name: name.to_owned(), to, menu: None, cells }, menu)
 }
 
-fn to_delete(look: &Look<'_>, noun: Noun, id: &str) -> String {
-    to_list(look, noun) + &Dialog::Delete(id.into()).query()
+fn to_delete(context: &RenderContext<'_>, kind: AclKind, id: &str) -> String {
+    to_list(context, kind) + &Dialog::Delete(id.into()).query()
 }
 
-fn token(look: &Look<'_>, token: &TokenRow) -> Row {
+fn token(context: &RenderContext<'_>, token: &TokenRow) -> Row {
     let id = &*token.accessor;
-    let ends = token.ends.map_or_else(String::new, |end| minutes(&end.to_string()));
-    let cells = vec![id.to_owned(), ends, summary(&token.grants, &token.roles)];
-    let (row, menu) = row(look, Noun::Tokens, id, token.name(), cells);
-    let to_clone = to_list(look, Noun::Tokens) + &Dialog::Clone(id.into()).query();
+    let expires =
+        token.expires_at.map_or_else(String::new, |end| format_to_minute(&end.to_string()));
+    let cells = vec![id.to_owned(), expires, summary(&token.grants, &token.roles)];
+    let (row, menu) = row(context, AclKind::Tokens, id, token.name(), cells);
+    let to_clone = to_list(context, AclKind::Tokens) + &Dialog::Clone(id.into()).query();
     // Tokens created by a login cannot be cloned.
     let menu = if token.auth_method.is_empty() { menu.dialog("Clone", to_clone) } else { menu };
     // Users cannot delete the token that they are logged in with.
-    let menu = match is_own(look, token) {
+    let menu = match is_current_token(context, token) {
         true => menu,
-        false => menu.delete(to_delete(look, Noun::Tokens, id)),
+        false => menu.delete(to_delete(context, AclKind::Tokens, id)),
     };
     Row { menu: Some(menu), ..row }
 }
 
 /// Returns `true` if the user is logged in with `token`.
-pub(super) fn is_own(look: &Look<'_>, token: &TokenRow) -> bool {
-    look.holder().is_some_and(|(_, accessor)| *accessor == token.accessor)
+pub(super) fn is_current_token(context: &RenderContext<'_>, token: &TokenRow) -> bool {
+    context.holder().is_some_and(|(_, accessor)| *accessor == token.accessor)
 }
 
-fn policy(look: &Look<'_>, policy: &Policy) -> Row {
+fn policy(context: &RenderContext<'_>, policy: &Policy) -> Row {
     let cells = vec![joined(&policy.datacenters), policy.description.to_string()];
-    let (row, menu) = row(look, Noun::Policies, &policy.id, &policy.name, cells);
-    let menu = menu.delete(to_delete(look, Noun::Policies, &policy.id));
+    let (row, menu) = row(context, AclKind::Policies, &policy.id, &policy.name, cells);
+    let menu = menu.delete(to_delete(context, AclKind::Policies, &policy.id));
     Row { menu: (!policy.is_builtin()).then_some(menu), ..row }
 }
 
-fn role(look: &Look<'_>, role: &Role) -> Row {
+fn role(context: &RenderContext<'_>, role: &Role) -> Row {
     let cells = vec![summary(&role.grants, &[]), role.description.to_string()];
-    let (row, menu) = row(look, Noun::Roles, &role.id, &role.name, cells);
-    Row { menu: Some(menu.delete(to_delete(look, Noun::Roles, &role.id))), ..row }
+    let (row, menu) = row(context, AclKind::Roles, &role.id, &role.name, cells);
+    Row { menu: Some(menu.delete(to_delete(context, AclKind::Roles, &role.id))), ..row }
 }
 
-fn method(look: &Look<'_>, method: &AuthMethod) -> Row {
+fn method(context: &RenderContext<'_>, method: &AuthMethod) -> Row {
     let cells = vec![method.kind.to_string(), method.description.to_string()];
-    row(look, Noun::AuthMethods, &method.name, &method.name, cells).0
+    row(context, AclKind::AuthMethods, &method.name, &method.name, cells).0
 }
 
 /// Shortens an RFC 3339 timestamp to `2026-12-18 10:41 UTC`.
-pub(super) fn minutes(time: &str) -> String {
+pub(super) fn format_to_minute(time: &str) -> String {
     let part = |range| time.get(range).unwrap_or_default();
     format!("{} {} UTC", part(0..10), part(11..16))
 }

@@ -5,17 +5,19 @@ use model::acl::{AuthMethod, BindingRule};
 use syntax::shell::quoted;
 
 use super::to_list;
-use crate::{command::Commands, look::Look, page::Noun, url, url::element_id, view::ICONS};
+use crate::{
+    command::Commands, context::RenderContext, page::AclKind, url, url::element_id, view::ICONS,
+};
 
 #[derive(Template)]
 #[template(path = "acl_method.html")]
 pub(super) struct View<'a> {
-    look: &'a Look<'a>,
+    context: &'a RenderContext<'a>,
     icons: &'static str,
     method: &'a AuthMethod,
     back: String,
     /// Maximum token TTL; empty if tokens do not expire.
-    good_for: String,
+    max_ttl: String,
     config: String,
     rules: Vec<(String, &'a BindingRule)>,
     commands: Commands,
@@ -23,27 +25,34 @@ pub(super) struct View<'a> {
 
 impl<'a> View<'a> {
     pub(super) fn new(
-        look: &'a Look<'a>,
+        context: &'a RenderContext<'a>,
         method: &'a AuthMethod,
         rules: &'a [std::sync::Arc<BindingRule>],
     ) -> Self {
         let name = &*method.name;
         let ttl = method.max_token_ttl;
         Self {
-            look,
+            context,
             icons: ICONS,
             method,
-            back: to_list(look, Noun::AuthMethods),
-            good_for: if ttl.0 == 0 { String::new() } else { ttl.to_string() },
+            back: to_list(context, AclKind::AuthMethods),
+            max_ttl: if ttl.0 == 0 { String::new() } else { ttl.to_string() },
             config: serde_json::to_string_pretty(&method.config).unwrap_or_default(),
             rules: rules.iter().map(|rule| (element_id("b", &[&rule.id]), &**rule)).collect(),
             commands: Commands::new(format!(
                 "consul acl auth-method read -name {}{}",
                 quoted(name),
-                look.flags()
+                context.flags()
             ))
-            .and(format!("consul acl binding-rule list -method {}{}", quoted(name), look.flags()))
-            .and_get(look, &look.call(&format!("/v1/acl/auth-method/{}", url::segment(name)))),
+            .and(format!(
+                "consul acl binding-rule list -method {}{}",
+                quoted(name),
+                context.flags()
+            ))
+            .and_get(
+                context,
+                &context.call(&format!("/v1/acl/auth-method/{}", url::segment(name))),
+            ),
         }
     }
 }

@@ -6,16 +6,16 @@ use syntax::shell::quoted;
 
 use super::{
     dialogs::{delete, to_dialog},
-    holders::Had,
-    to_list, to_one,
+    to_list, to_object,
+    used_by::UsedByList,
 };
 use crate::{
     command::Commands,
-    facts::{Act, Holders},
-    look::Look,
-    page::{Dialog, Noun},
+    context::RenderContext,
+    data::{UiAction, UsedBy},
+    page::{AclKind, Dialog},
     url,
-    view::{ICONS, answer::Answer, button::Button, delete::Delete, joined},
+    view::{ICONS, button::Button, delete::DeleteDialog, form_error::FormError, joined},
 };
 
 /// Initial rules in the form for a new policy.
@@ -24,7 +24,7 @@ const EXAMPLE: &str = "key_prefix \"app/\" {\n  policy = \"read\"\n}\n";
 #[derive(Template)]
 #[template(path = "acl_policy.html")]
 pub(super) struct View<'a> {
-    look: &'a Look<'a>,
+    context: &'a RenderContext<'a>,
     icons: &'static str,
     /// `None` when creating a policy.
     policy: Option<&'a Policy>,
@@ -38,56 +38,63 @@ pub(super) struct View<'a> {
     call: String,
     then: String,
     save: Button,
-    had: Had,
+    used_by: UsedByList,
     commands: Commands,
     dialog: String,
 }
 
 impl<'a> View<'a> {
-    pub(super) fn new(look: &'a Look<'a>, policy: Option<&'a Policy>, holders: &Holders) -> Self {
-        let lacking = || look.lacking(Act::Administer);
-        let had = Had::by(look, holders);
+    pub(super) fn new(
+        context: &'a RenderContext<'a>,
+        policy: Option<&'a Policy>,
+        holders: &UsedBy,
+    ) -> Self {
+        let missing_permission = || context.missing_permission(UiAction::ManageAcls);
+        let used_by = UsedByList::links(context, holders);
         let id = policy.map_or("", |policy| &policy.id);
         let (call, command) = match policy {
             Some(_) => (
-                look.call(&format!("/v1/acl/policy/{}", url::segment(id))),
+                context.call(&format!("/v1/acl/policy/{}", url::segment(id))),
                 format!("consul acl policy update -no-merge -id {}", quoted(id)),
             ),
-            None => (look.call("/v1/acl/policy"), "consul acl policy create".to_owned()),
+            None => (context.call("/v1/acl/policy"), "consul acl policy create".to_owned()),
         };
-        let changeable = policy.filter(|policy| !policy.is_builtin());
-        let dialog = match (look.dialog(), changeable) {
+        let editable = policy.filter(|policy| !policy.is_builtin());
+        let dialog = match (context.dialog(), editable) {
             (Some(Dialog::Delete(_)), Some(policy)) => {
-                let back = to_one(look, Noun::Policies, id);
-                let question = delete(look, Noun::Policies, id, &policy.name, back);
-                Delete { losses: had.losses(), ..question }.to_string()
+                let back = to_object(context, AclKind::Policies, id);
+                let confirmation = delete(context, AclKind::Policies, id, &policy.name, back);
+                DeleteDialog { consequences: used_by.consequences(), ..confirmation }.to_string()
             }
             _ => String::new(),
         };
         Self {
-            look,
+            context,
             icons: ICONS,
             title: policy.map_or("Create policy", |policy| &policy.name),
-            back: to_list(look, Noun::Policies),
-            delete: changeable.map(|_| {
-                let to = to_dialog(look, Noun::Policies, id, &Dialog::Delete(id.into()));
-                Button::dialog("Delete", to, lacking())
+            back: to_list(context, AclKind::Policies),
+            delete: editable.map(|_| {
+                let to = to_dialog(context, AclKind::Policies, id, &Dialog::Delete(id.into()));
+                Button::dialog("Delete", to, missing_permission())
             }),
             is_builtin: policy.is_some_and(Policy::is_builtin),
             rules: policy.map_or(EXAMPLE, |policy| &policy.rules),
             datacenters: policy.map(|policy| joined(&policy.datacenters)).unwrap_or_default(),
             then: match policy {
                 Some(_) => "stay".to_owned(),
-                None => look.to("acls/policies/{ID}"),
+                None => context.to("acls/policies/{ID}"),
             },
-            save: Button::send(if policy.is_some() { "Save" } else { "Create policy" }, lacking()),
-            had,
+            save: Button::submit(
+                if policy.is_some() { "Save" } else { "Create policy" },
+                missing_permission(),
+            ),
+            used_by,
             commands: Commands::new(command)
-                .follow("flags", "")
-                .then(format!(" -rules @rules.hcl{}", look.flags()))
-                .and(look.curl("--request PUT --data "))
-                .follow("body", "'{}'")
-                .then(format!(" {}", quoted(&look.url(&call))))
+                .append_bound("flags", "")
+                .then(format!(" -rules @rules.hcl{}", context.flags()))
+                .and(context.curl("--request PUT --data "))
+                .append_bound("body", "'{}'")
+                .then(format!(" {}", quoted(&context.url(&call))))
                 .with_note("Save the rules as rules.hcl, then run:"),
             dialog,
             call,
@@ -96,7 +103,7 @@ impl<'a> View<'a> {
     }
 
     /// Returns `true` in the default namespace. The form offers the datacenters field only there.
-    fn is_of_default(&self) -> bool {
-        &*self.look.facts.page.place.tenancy.namespace == DEFAULT
+    fn is_in_default_namespace(&self) -> bool {
+        &*self.context.data.page.location.tenancy.namespace == DEFAULT
     }
 }

@@ -7,22 +7,22 @@ use syntax::shell::quoted;
 use super::{
     dialogs::{delete, to_dialog},
     grants::Fields,
-    holders::Had,
-    to_list, to_one,
+    to_list, to_object,
+    used_by::UsedByList,
 };
 use crate::{
     command::Commands,
-    facts::{Act, Choices, Holders},
-    look::Look,
-    page::{Dialog, Noun},
+    context::RenderContext,
+    data::{LinkChoices, UiAction, UsedBy},
+    page::{AclKind, Dialog},
     url,
-    view::{ICONS, answer::Answer, button::Button, delete::Delete},
+    view::{ICONS, button::Button, delete::DeleteDialog, form_error::FormError},
 };
 
 #[derive(Template)]
 #[template(path = "acl_role.html")]
 pub(super) struct View<'a> {
-    look: &'a Look<'a>,
+    context: &'a RenderContext<'a>,
     icons: &'static str,
     /// `None` when creating a role.
     role: Option<&'a Role>,
@@ -33,59 +33,62 @@ pub(super) struct View<'a> {
     then: String,
     fields: Fields,
     save: Button,
-    had: Had,
+    used_by: UsedByList,
     commands: Commands,
     dialog: String,
 }
 
 impl<'a> View<'a> {
     pub(super) fn new(
-        look: &'a Look<'a>,
+        context: &'a RenderContext<'a>,
         role: Option<&'a Role>,
-        choices: &Choices,
-        holders: &Holders,
+        choices: &LinkChoices,
+        holders: &UsedBy,
     ) -> Self {
-        let lacking = || look.lacking(Act::Administer);
-        let had = Had::by(look, holders);
+        let missing_permission = || context.missing_permission(UiAction::ManageAcls);
+        let used_by = UsedByList::links(context, holders);
         let id = role.map_or("", |role| &role.id);
         let (call, command) = match role {
             Some(_) => (
-                look.call(&format!("/v1/acl/role/{}", url::segment(id))),
+                context.call(&format!("/v1/acl/role/{}", url::segment(id))),
                 format!("consul acl role update -no-merge -id {}", quoted(id)),
             ),
-            None => (look.call("/v1/acl/role"), "consul acl role create".to_owned()),
+            None => (context.call("/v1/acl/role"), "consul acl role create".to_owned()),
         };
-        let dialog = match (look.dialog(), role) {
+        let dialog = match (context.dialog(), role) {
             (Some(Dialog::Delete(_)), Some(role)) => {
-                let back = to_one(look, Noun::Roles, id);
-                let question = delete(look, Noun::Roles, id, &role.name, back);
-                Delete { losses: had.losses(), ..question }.to_string()
+                let back = to_object(context, AclKind::Roles, id);
+                let confirmation = delete(context, AclKind::Roles, id, &role.name, back);
+                DeleteDialog { consequences: used_by.consequences(), ..confirmation }.to_string()
             }
             _ => String::new(),
         };
         let grants = role.map_or_else(Grants::default, |role| role.grants.clone());
         Self {
-            look,
+            context,
             icons: ICONS,
             title: role.map_or("Create role", |role| &role.name),
-            back: to_list(look, Noun::Roles),
+            back: to_list(context, AclKind::Roles),
             delete: role.map(|_| {
-                let to = to_dialog(look, Noun::Roles, id, &Dialog::Delete(id.into()));
-                Button::dialog("Delete", to, lacking())
+                let to = to_dialog(context, AclKind::Roles, id, &Dialog::Delete(id.into()));
+                Button::dialog("Delete", to, missing_permission())
             }),
             then: match role {
                 Some(_) => "stay".to_owned(),
-                None => look.to("acls/roles/{ID}"),
+                None => context.to("acls/roles/{ID}"),
             },
-            fields: Fields::new(look, &grants, None, choices, "-templated-policy"),
-            save: Button::send(if role.is_some() { "Save" } else { "Create role" }, lacking()),
-            had,
+            fields: Fields::new(context, &grants, None, choices, "-templated-policy"),
+            save: Button::submit(
+                if role.is_some() { "Save" } else { "Create role" },
+                missing_permission(),
+            ),
+            used_by,
             commands: Commands::new(command)
-                .follow("flags", "")
-                .then(look.flags())
-                .and(look.curl("--request PUT --data "))
-                .follow("body", "'{}'")
-                .then(format!(" {}", quoted(&look.url(&call)))),
+                .append_bound("flags", "")
+                .then(context.flags())
+                .and(context.curl("--request PUT --data "))
+                .append_bound("body", "'{}'")
+                .then(format!(" {}", quoted(&context.url(&call)))),
             dialog,
             call,
             role,

@@ -4,24 +4,24 @@ use askama::Template;
 use syntax::shell::quoted;
 
 use super::{
-    dialogs::{of_token, to_dialog},
+    dialogs::{for_token, to_dialog},
     grants::Fields,
-    list::{is_own, minutes},
-    to_list, to_one,
+    list::{format_to_minute, is_current_token},
+    to_list, to_object,
 };
 use crate::{
     command::Commands,
-    facts::{Act, Choices, TokenRow},
-    look::Look,
-    page::{Dialog, Noun},
+    context::RenderContext,
+    data::{LinkChoices, TokenRow, UiAction},
+    page::{AclKind, Dialog},
     url,
-    view::{ICONS, answer::Answer, button::Button},
+    view::{ICONS, button::Button, form_error::FormError},
 };
 
 #[derive(Template)]
 #[template(path = "acl_token.html")]
 pub(super) struct View<'a> {
-    look: &'a Look<'a>,
+    context: &'a RenderContext<'a>,
     icons: &'static str,
     /// `None` when creating a token.
     token: Option<&'a TokenRow>,
@@ -43,15 +43,23 @@ pub(super) struct View<'a> {
 }
 
 impl<'a> View<'a> {
-    pub(super) fn new(look: &'a Look<'a>, token: Option<&'a TokenRow>, choices: &Choices) -> Self {
-        let lacking = || look.lacking(Act::Administer);
+    pub(super) fn new(
+        context: &'a RenderContext<'a>,
+        token: Option<&'a TokenRow>,
+        choices: &LinkChoices,
+    ) -> Self {
+        let missing_permission = || context.missing_permission(UiAction::ManageAcls);
         let id = token.map_or("", |token| &token.accessor);
         let path = match token {
-            Some(_) => look.call(&format!("/v1/acl/token/{}", url::segment(id))),
-            None => look.call("/v1/acl/token"),
+            Some(_) => context.call(&format!("/v1/acl/token/{}", url::segment(id))),
+            None => context.call("/v1/acl/token"),
         };
         let button = |text, dialog: Dialog| {
-            Button::dialog(text, to_dialog(look, Noun::Tokens, id, &dialog), lacking())
+            Button::dialog(
+                text,
+                to_dialog(context, AclKind::Tokens, id, &dialog),
+                missing_permission(),
+            )
         };
         let (command, template_flag) = match token {
             Some(_) => (
@@ -63,17 +71,17 @@ impl<'a> View<'a> {
         let (grants, roles) =
             token.map(|token| (token.grants.clone(), &*token.roles)).unwrap_or_default();
         Self {
-            look,
+            context,
             icons: ICONS,
             title: token.map_or("Create token", TokenRow::name),
-            back: to_list(look, Noun::Tokens),
-            may_write: lacking().is_none(),
+            back: to_list(context, AclKind::Tokens),
+            may_write: missing_permission().is_none(),
             secret: path.clone(),
             clone: token
                 .filter(|token| token.auth_method.is_empty())
                 .map(|_| button("Clone", Dialog::Clone(id.into()))),
             delete: token
-                .filter(|token| !is_own(look, token))
+                .filter(|token| !is_current_token(context, token))
                 .map(|_| button("Delete", Dialog::Delete(id.into()))),
             entry: match token {
                 Some(token) if token.local => r#"{"Local":true}"#.to_owned(),
@@ -81,18 +89,23 @@ impl<'a> View<'a> {
             },
             then: match token {
                 Some(_) => "stay".to_owned(),
-                None => look.to("acls/tokens/{AccessorID}"),
+                None => context.to("acls/tokens/{AccessorID}"),
             },
-            fields: Fields::new(look, &grants, Some(roles), choices, template_flag),
-            save: Button::send(if token.is_some() { "Save" } else { "Create token" }, lacking()),
+            fields: Fields::new(context, &grants, Some(roles), choices, template_flag),
+            save: Button::submit(
+                if token.is_some() { "Save" } else { "Create token" },
+                missing_permission(),
+            ),
             commands: Commands::new(command)
-                .follow("flags", "")
-                .then(look.flags())
-                .and(look.curl("--request PUT --data "))
-                .follow("body", "'{}'")
-                .then(format!(" {}", quoted(&look.url(&path)))),
+                .append_bound("flags", "")
+                .then(context.flags())
+                .and(context.curl("--request PUT --data "))
+                .append_bound("body", "'{}'")
+                .then(format!(" {}", quoted(&context.url(&path)))),
             dialog: token
-                .and_then(|token| of_token(look, token, to_one(look, Noun::Tokens, id)))
+                .and_then(|token| {
+                    for_token(context, token, to_object(context, AclKind::Tokens, id))
+                })
                 .unwrap_or_default(),
             call: path,
             token,
@@ -100,6 +113,6 @@ impl<'a> View<'a> {
     }
 
     fn time(&self, time: &model::Timestamp) -> String {
-        minutes(&time.to_string())
+        format_to_minute(&time.to_string())
     }
 }

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use model::{CheckStatus, Secret};
-use product_tests::{poll::PATIENCE, ports};
+use product_tests::{poll::WAIT_TIMEOUT, ports};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpListener,
@@ -13,36 +13,36 @@ use tokio::{
 
 use super::*;
 
-/// Serves `answers` in order. The task returns the raw requests.
-async fn serve(answers: Vec<String>) -> (String, JoinHandle<Vec<String>>) {
+/// Serves `responses` in order. The task returns the raw requests.
+async fn serve(responses: Vec<String>) -> (String, JoinHandle<Vec<String>>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let task = tokio::spawn(async move {
         let mut requests = Vec::new();
-        for answer in answers {
+        for response in responses {
             let (mut stream, _) = listener.accept().await.unwrap();
             let mut request = String::new();
-            while !is_whole(&request) {
+            while !is_complete(&request) {
                 let mut buffer = [0; 4096];
                 let count = stream.read(&mut buffer).await.unwrap();
                 assert_ne!(count, 0, "the request ended early: {request}");
                 request.push_str(std::str::from_utf8(&buffer[..count]).unwrap());
             }
             requests.push(request);
-            stream.write_all(answer.as_bytes()).await.unwrap();
+            stream.write_all(response.as_bytes()).await.unwrap();
         }
         requests
     });
     (address, task)
 }
 
-fn is_whole(request: &str) -> bool {
+fn is_complete(request: &str) -> bool {
     let Some((head, body)) = request.split_once("\r\n\r\n") else { return false };
     let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
     body.len() >= length.map_or(0, |length| length.parse().unwrap())
 }
 
-fn answer(status: &str, headers: &str, body: &str) -> String {
+fn http_response(status: &str, headers: &str, body: &str) -> String {
     let length = body.len();
     format!("HTTP/1.1 {status}\r\n{headers}Content-Length: {length}\r\n\r\n{body}")
 }
@@ -55,29 +55,29 @@ fn probe(url: String) -> HttpProbe {
         header: Secret::default(),
         body: Secret::default(),
         follow_redirects: true,
-        tls: TlsChoice { skip_verify: false, server_name: None },
+        tls: TlsOptions { skip_verify: false, server_name: None },
         max_output: 4096,
     }
 }
 
 async fn run(probe: &HttpProbe) -> Outcome {
-    probe.run(PATIENCE).await
+    probe.run(WAIT_TIMEOUT).await
 }
 
 #[tokio::test]
 async fn secret_url_is_redacted_to_host() {
-    let (address, server) = serve(vec![answer("404 Not Found", "", "")]).await;
+    let (address, server) = serve(vec![http_response("404 Not Found", "", "")]).await;
     let url = format!("http://me:pass@{address}/services/hunter2?token=hunter3");
     let probe = HttpProbe { has_secret_url: true, ..probe(url) };
-    let refused = run(&probe).await.output;
+    let rejected = run(&probe).await.output;
     assert!(
-        refused.starts_with(&format!("HTTP GET http://{address}/…: 404 Not Found")),
-        "{refused}"
+        rejected.starts_with(&format!("HTTP GET http://{address}/…: 404 Not Found")),
+        "{rejected}"
     );
     server.await.unwrap();
-    let unreached = run(&probe).await.output;
-    assert!(unreached.starts_with(&format!("Get \"http://{address}/…\": ")), "{unreached}");
-    assert!(!unreached.contains("hunter") && !unreached.contains("pass@"), "{unreached}");
+    let unreachable = run(&probe).await.output;
+    assert!(unreachable.starts_with(&format!("Get \"http://{address}/…\": ")), "{unreachable}");
+    assert!(!unreachable.contains("hunter") && !unreachable.contains("pass@"), "{unreachable}");
 }
 
 #[tokio::test]
@@ -89,7 +89,7 @@ async fn maps_status_code_to_outcome() {
         ("404 Not Found", CheckStatus::Critical),
         ("503 Own Words", CheckStatus::Critical),
     ] {
-        let (address, server) = serve(vec![answer(line, "", "")]).await;
+        let (address, server) = serve(vec![http_response(line, "", "")]).await;
         let outcome = run(&probe(format!("http://{address}/health"))).await;
         assert_eq!(outcome.status, status, "{line}");
         assert_eq!(outcome.output, format!("HTTP GET http://{address}/health: {line} Output: "));
@@ -99,7 +99,7 @@ async fn maps_status_code_to_outcome() {
 
 #[tokio::test]
 async fn sends_configured_request() {
-    let (address, server) = serve(vec![answer("200 OK", "", "fine")]).await;
+    let (address, server) = serve(vec![http_response("200 OK", "", "fine")]).await;
     let header = BTreeMap::from([
         ("X-Two".to_owned(), vec!["1".to_owned(), "2".to_owned()]),
         ("Host".to_owned(), vec!["virtual.example".to_owned()]),
@@ -128,8 +128,8 @@ async fn sends_configured_request() {
 
 #[tokio::test]
 async fn redirects_are_followed_as_get() {
-    let away = answer("302 Found", "Location: next\r\n", "");
-    let (address, server) = serve(vec![away, answer("200 OK", "", "there")]).await;
+    let redirect = http_response("302 Found", "Location: next\r\n", "");
+    let (address, server) = serve(vec![redirect, http_response("200 OK", "", "there")]).await;
     let probe = HttpProbe {
         method: "POST".into(),
         body: Secret::new("data".to_owned()),
@@ -142,8 +142,8 @@ async fn redirects_are_followed_as_get() {
 
 #[tokio::test]
 async fn does_not_follow_redirects_when_disabled() {
-    let away = answer("302 Found", "Location: /next\r\n", "");
-    let (address, server) = serve(vec![away]).await;
+    let redirect = http_response("302 Found", "Location: /next\r\n", "");
+    let (address, server) = serve(vec![redirect]).await;
     let probe = HttpProbe { follow_redirects: false, ..probe(format!("http://{address}/")) };
     let outcome = run(&probe).await;
     let expected = format!("HTTP GET http://{address}/: 302 Found Output: ");
@@ -153,8 +153,8 @@ async fn does_not_follow_redirects_when_disabled() {
 
 #[tokio::test]
 async fn stops_after_ten_redirects() {
-    let away = answer("307 Temporary Redirect", "Location: /again\r\n", "");
-    let (address, server) = serve(vec![away; 11]).await;
+    let redirect = http_response("307 Temporary Redirect", "Location: /again\r\n", "");
+    let (address, server) = serve(vec![redirect; 11]).await;
     let outcome = run(&probe(format!("http://{address}/"))).await;
     let expected = format!("Get \"http://{address}/\": stopped after 10 redirects");
     assert_eq!(outcome, Outcome::critical(expected));
@@ -164,7 +164,7 @@ async fn stops_after_ten_redirects() {
 #[tokio::test]
 async fn truncates_long_body_to_its_tail() {
     let body = "x".repeat(10_000) + "end";
-    let (address, server) = serve(vec![answer("200 OK", "", &body)]).await;
+    let (address, server) = serve(vec![http_response("200 OK", "", &body)]).await;
     let outcome = run(&probe(format!("http://{address}/"))).await;
     assert_eq!(outcome.output.len(), 4096);
     assert!(outcome.output.starts_with("HTTP GET http://") && outcome.output.ends_with("end"));
@@ -173,7 +173,7 @@ async fn truncates_long_body_to_its_tail() {
 
 #[tokio::test]
 async fn unreachable_target_is_critical() {
-    let address = format!("127.0.0.1:{}", ports::one());
+    let address = format!("127.0.0.1:{}", ports::free_port());
     let outcome = run(&probe(format!("http://{address}/"))).await;
     let expected =
         format!("Get \"http://{address}/\": dial tcp {address}: connect: connection refused");
@@ -203,7 +203,7 @@ async fn invalid_url_is_critical() {
 
 #[tokio::test]
 async fn url_credentials_are_sent_and_redacted() {
-    let (address, server) = serve(vec![answer("200 OK", "", "")]).await;
+    let (address, server) = serve(vec![http_response("200 OK", "", "")]).await;
     let outcome = run(&probe(format!("http://me:pa%3ass@{address}/"))).await;
     let expected = format!("HTTP GET http://me:xxxxx@{address}/: 200 OK Output: ");
     assert_eq!(outcome, Outcome::passing(expected));
@@ -233,7 +233,7 @@ async fn redacts_password_in_malformed_url() {
 async fn verifies_certificates_unless_skipped() {
     let address =
         crate::checks::test_tls::serve("HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok").await;
-    let tls = |skip_verify, name: Option<&str>| TlsChoice {
+    let tls = |skip_verify, name: Option<&str>| TlsOptions {
         skip_verify,
         server_name: name.map(Into::into),
     };
@@ -241,11 +241,11 @@ async fn verifies_certificates_unless_skipped() {
     let expected = Outcome::passing(format!("HTTP GET https://{address}/: 200 OK Output: ok"));
     assert_eq!(run(&probe(tls(true, None))).await, expected);
     assert_eq!(run(&probe(tls(true, Some("other.example")))).await, expected);
-    let refused = run(&probe(tls(false, None))).await;
-    assert_eq!(refused.status, CheckStatus::Critical);
-    assert!(refused.output.starts_with(&format!("Get \"https://{address}/\": ")), "{refused:?}");
-    let nonsense = run(&probe(tls(true, Some("no name")))).await;
-    assert_eq!(nonsense.status, CheckStatus::Critical);
+    let rejected = run(&probe(tls(false, None))).await;
+    assert_eq!(rejected.status, CheckStatus::Critical);
+    assert!(rejected.output.starts_with(&format!("Get \"https://{address}/\": ")), "{rejected:?}");
+    let invalid = run(&probe(tls(true, Some("no name")))).await;
+    assert_eq!(invalid.status, CheckStatus::Critical);
 }
 
 #[tokio::test]
@@ -258,7 +258,7 @@ async fn tolerates_nonconforming_response_headers() {
         "X-Name: \u{e4}\r\n",
         &many,
     ] {
-        let (address, server) = serve(vec![answer("200 OK", headers, "ok")]).await;
+        let (address, server) = serve(vec![http_response("200 OK", headers, "ok")]).await;
         let outcome = run(&probe(format!("http://{address}/"))).await;
         assert_eq!(outcome.status, CheckStatus::Passing, "{headers:.30}: {outcome:?}");
         server.await.unwrap();
@@ -267,8 +267,8 @@ async fn tolerates_nonconforming_response_headers() {
 
 #[tokio::test]
 async fn spaces_and_quotes_in_urls_and_redirects_are_escaped() {
-    let away = answer("302 Found", "Location: /c d?e=\"f\"\r\n", "");
-    let (address, server) = serve(vec![away, answer("200 OK", "", "")]).await;
+    let redirect = http_response("302 Found", "Location: /c d?e=\"f\"\r\n", "");
+    let (address, server) = serve(vec![redirect, http_response("200 OK", "", "")]).await;
     let outcome = run(&probe(format!("http://{address}/a b"))).await;
     assert_eq!(outcome.output, format!("HTTP GET http://{address}/a b: 200 OK Output: "));
     let requests = server.await.unwrap();
@@ -285,9 +285,9 @@ async fn url_without_scheme_gets_hint() {
 
 #[tokio::test]
 async fn proxy_gets_absolute_url_or_connect() {
-    let (address, server) = serve(vec![answer("200 OK", "", "")]).await;
-    let at = format!("http://me:secret@{address}");
-    let proxies = Matcher::builder().http(at.clone()).https(at).build();
+    let (address, server) = serve(vec![http_response("200 OK", "", "")]).await;
+    let proxy_url = format!("http://me:secret@{address}");
+    let proxies = Matcher::builder().http(proxy_url.clone()).https(proxy_url).build();
     let probe = probe("http://far.example:81/x".to_owned());
     let response = probe.exchange("GET", &proxies).await.unwrap();
     assert_eq!(response.status(), StatusCode::OK);
@@ -295,29 +295,29 @@ async fn proxy_gets_absolute_url_or_connect() {
     assert!(request.starts_with("GET http://far.example:81/x HTTP/1.1\r\n"), "{request}");
     assert!(request.contains("\r\nproxy-authorization: Basic "), "{request}");
 
-    let (address, server) = serve(vec![answer("403 Forbidden", "", "")]).await;
+    let (address, server) = serve(vec![http_response("403 Forbidden", "", "")]).await;
     let proxies = Matcher::builder().https(format!("http://{address}")).build();
     let probe = HttpProbe { url: "https://far.example/x".into(), ..probe };
-    let refused = probe.exchange("GET", &proxies).await.unwrap_err();
-    assert!(refused.starts_with(&format!("proxy {address}: ")), "{refused}");
+    let rejected = probe.exchange("GET", &proxies).await.unwrap_err();
+    assert!(rejected.starts_with(&format!("proxy {address}: ")), "{rejected}");
     let request = server.await.unwrap().remove(0);
     assert!(request.starts_with("CONNECT far.example:443 HTTP/1.1\r\n"), "{request}");
 }
 
 #[tokio::test]
 async fn http2_authority_comes_from_host_header() {
-    let (address, asked) = crate::checks::test_tls::serve_http2().await;
+    let (address, requested_uri) = crate::checks::test_tls::serve_http2().await;
     let header = BTreeMap::from([("Host".to_owned(), vec!["virtual.example".to_owned()])]);
     let probe = HttpProbe {
         header: Secret::new(header),
-        tls: TlsChoice { skip_verify: true, server_name: None },
+        tls: TlsOptions { skip_verify: true, server_name: None },
         ..probe(format!("https://me:secret@{address}/x"))
     };
     let outcome = run(&probe).await;
     assert_eq!(outcome.status, CheckStatus::Passing, "{outcome:?}");
-    assert_eq!(asked.await.unwrap(), "https://virtual.example/x");
+    assert_eq!(requested_uri.await.unwrap(), "https://virtual.example/x");
     let plain = HttpProbe { header: Secret::default(), ..probe };
-    let (address, asked) = crate::checks::test_tls::serve_http2().await;
+    let (address, requested_uri) = crate::checks::test_tls::serve_http2().await;
     run(&HttpProbe { url: format!("https://me:secret@{address}/").into(), ..plain }).await;
-    assert_eq!(asked.await.unwrap(), format!("https://{address}/"));
+    assert_eq!(requested_uri.await.unwrap(), format!("https://{address}/"));
 }

@@ -21,25 +21,25 @@ fn node() -> Node {
 }
 
 /// Returns the desired state for these services, with all checks passing.
-fn wanted(services: &[Value]) -> Wanted {
-    let mut wanted = Wanted::only(Arc::new(node()));
+fn desired(services: &[Value]) -> DesiredState {
+    let mut desired = DesiredState::node_only(Arc::new(node()));
     for body in services {
         let definition = ServiceDefinition::decode(body).unwrap();
         let row = definition.instance();
         for mut check in definition.planned_checks("n", &row) {
             check.row.status = CheckStatus::Passing.as_str().into();
-            wanted.checks.push(WantedCheck { row: Arc::new(check.row), output_deferred: false });
+            desired.checks.push(DesiredCheck { row: Arc::new(check.row), output_deferred: false });
         }
-        wanted.services.push(Arc::new(row));
+        desired.services.push(Arc::new(row));
     }
-    wanted
+    desired
 }
 
-fn holding(wanted: &Wanted) -> CatalogRows {
+fn matching_rows(desired: &DesiredState) -> CatalogRows {
     CatalogRows {
-        node: Some(Arc::clone(&wanted.node)),
-        services: wanted.services.clone(),
-        checks: wanted.checks.iter().map(|check| Arc::clone(&check.row)).collect(),
+        node: Some(Arc::clone(&desired.node)),
+        services: desired.services.clone(),
+        checks: desired.checks.iter().map(|check| Arc::clone(&check.row)).collect(),
     }
 }
 
@@ -63,37 +63,38 @@ fn web() -> Value {
     json!({"Name": "web", "Port": 80, "Tags": ["a"], "Check": {"TTL": "1s"}})
 }
 
-fn run(wanted: &Wanted, rows: &CatalogRows) -> Vec<String> {
-    summary(&diff(wanted, rows))
+fn run(desired: &DesiredState, rows: &CatalogRows) -> Vec<String> {
+    summary(&diff(desired, rows))
 }
 
 #[test]
 fn consul_definition_adds_only_tags_and_checks() {
-    let wanted = wanted(&[json!({"Name": "consul", "Tags": ["a"], "Check": {"TTL": "1s"}})]);
-    let none = CatalogRows { services: Vec::new(), checks: Vec::new(), ..holding(&wanted) };
-    assert_eq!(run(&wanted, &none), [""; 0], "the server comes first");
-    let own = NodeService { port: 8300, ..NodeService::new("consul".into(), "consul".into()) };
-    let rows = CatalogRows { services: vec![Arc::new(own.clone())], ..none };
-    let commands = diff(&wanted, &rows).commands;
+    let desired = desired(&[json!({"Name": "consul", "Tags": ["a"], "Check": {"TTL": "1s"}})]);
+    let none = CatalogRows { services: Vec::new(), checks: Vec::new(), ..matching_rows(&desired) };
+    assert_eq!(run(&desired, &none), [""; 0], "the server comes first");
+    let server_row =
+        NodeService { port: 8300, ..NodeService::new("consul".into(), "consul".into()) };
+    let rows = CatalogRows { services: vec![Arc::new(server_row.clone())], ..none };
+    let commands = diff(&desired, &rows).commands;
     let [Command::Register(registration)] = &commands[..] else { panic!("{commands:?}") };
-    assert_eq!(registration.service, Some(NodeService { tags: vec!["a".into()], ..own }));
+    assert_eq!(registration.service, Some(NodeService { tags: vec!["a".into()], ..server_row }));
     assert_eq!(registration.checks.len(), 1);
 }
 
 #[test]
 fn ignores_raft_indexes() {
-    let wanted = wanted(&[web()]);
-    let mut rows = holding(&wanted);
+    let desired = desired(&[web()]);
+    let mut rows = matching_rows(&desired);
     Arc::make_mut(&mut rows.services[0]).modify_index = 9;
     Arc::make_mut(&mut rows.checks[0]).create_index = 9;
     rows.node = Some(Arc::new(Node { create_index: 3, ..node() }));
-    assert_eq!(run(&wanted, &rows), [""; 0]);
+    assert_eq!(run(&desired, &rows), [""; 0]);
 }
 
 #[test]
 fn writes_everything_to_empty_catalog() {
-    let wanted = wanted(&[web(), json!({"Name": "db"})]);
-    let written = run(&wanted, &CatalogRows::default());
+    let desired = desired(&[web(), json!({"Name": "db"})]);
+    let written = run(&desired, &CatalogRows::default());
     assert_eq!(written, ["+-[]!", "+web[service:web]", "+db[]"]);
 }
 
@@ -141,26 +142,26 @@ fn writes_only_differences() {
         ),
     ];
     for (name, edit, expected) in cases {
-        let wanted = wanted(&[web()]);
-        let mut rows = holding(&wanted);
+        let desired = desired(&[web()]);
+        let mut rows = matching_rows(&desired);
         edit(&mut rows);
-        assert_eq!(run(&wanted, &rows), expected, "{name}");
+        assert_eq!(run(&desired, &rows), expected, "{name}");
     }
 }
 
 #[test]
 fn preserves_server_managed_rows() {
-    let wanted = wanted(&[web()]);
-    let mut rows = holding(&wanted);
+    let desired = desired(&[web()]);
+    let mut rows = matching_rows(&desired);
     rows.services.push(Arc::new(NodeService::new("consul".into(), "consul".into())));
     rows.checks.push(Arc::new(HealthCheck::new("n".into(), SERF_HEALTH.into())));
     let virtual_address =
         serde_json::from_value(json!({"Address": "240.0.0.1", "Port": 80})).unwrap();
     let row = Arc::make_mut(&mut rows.services[0]);
     row.tagged_addresses.insert("consul-virtual".into(), virtual_address);
-    assert_eq!(run(&wanted, &rows), [""; 0]);
+    assert_eq!(run(&desired, &rows), [""; 0]);
     Arc::make_mut(&mut rows.services[0]).port = 1;
-    let plan = diff(&wanted, &rows);
+    let plan = diff(&desired, &rows);
     let [Command::Register(registration)] = &plan.commands[..] else { panic!("{plan:?}") };
     let addresses = &registration.service.as_ref().unwrap().tagged_addresses;
     assert!(addresses.contains_key("consul-virtual"));
@@ -168,17 +169,17 @@ fn preserves_server_managed_rows() {
 
 #[test]
 fn deferred_output_is_written_only_with_other_changes() {
-    let mut wanted = wanted(&[web()]);
-    let rows = holding(&wanted);
-    let check = &mut wanted.checks[0];
+    let mut desired = desired(&[web()]);
+    let rows = matching_rows(&desired);
+    let check = &mut desired.checks[0];
     Arc::make_mut(&mut check.row).output = "chatty".into();
     check.output_deferred = true;
-    assert_eq!(run(&wanted, &rows), [""; 0]);
-    wanted.checks[0].output_deferred = false;
-    assert_eq!(run(&wanted, &rows), ["+-[service:web]"]);
-    wanted.checks[0].output_deferred = true;
-    Arc::make_mut(&mut wanted.checks[0].row).status = "critical".into();
-    let plan = diff(&wanted, &rows);
+    assert_eq!(run(&desired, &rows), [""; 0]);
+    desired.checks[0].output_deferred = false;
+    assert_eq!(run(&desired, &rows), ["+-[service:web]"]);
+    desired.checks[0].output_deferred = true;
+    Arc::make_mut(&mut desired.checks[0].row).status = "critical".into();
+    let plan = diff(&desired, &rows);
     let [Command::Register(registration)] = &plan.commands[..] else { panic!("{plan:?}") };
     assert_eq!(&*registration.checks[0].output, "chatty");
 }
@@ -187,25 +188,25 @@ fn deferred_output_is_written_only_with_other_changes() {
 fn overridden_tags_are_adopted_and_kept() {
     let body =
         json!({"Name": "web", "Tags": ["a"], "EnableTagOverride": true, "Check": {"TTL": "1s"}});
-    let wanted = wanted(&[body]);
-    let mut rows = holding(&wanted);
+    let desired = desired(&[body]);
+    let mut rows = matching_rows(&desired);
     Arc::make_mut(&mut rows.services[0]).tags = vec!["x".into()];
     Arc::make_mut(&mut rows.checks[0]).service_tags = vec!["x".into()];
-    let plan = diff(&wanted, &rows);
+    let plan = diff(&desired, &rows);
     assert_eq!(summary(&plan), [""; 0]);
-    assert_eq!(plan.adopted_tags, [(RowId::plain("web"), vec!["x".into()])]);
+    assert_eq!(plan.adopted_tags, [(ScopedId::in_default_namespace("web"), vec!["x".into()])]);
     Arc::make_mut(&mut rows.services[0]).port = 1;
-    let plan = diff(&wanted, &rows);
+    let plan = diff(&desired, &rows);
     let [Command::Register(registration)] = &plan.commands[..] else { panic!("{plan:?}") };
     assert_eq!(registration.service.as_ref().unwrap().tags, ["x".into()]);
 }
 
 #[test]
 fn restores_tags_without_tag_override() {
-    let wanted = wanted(&[web()]);
-    let mut rows = holding(&wanted);
+    let desired = desired(&[web()]);
+    let mut rows = matching_rows(&desired);
     Arc::make_mut(&mut rows.services[0]).tags = vec!["x".into()];
-    let plan = diff(&wanted, &rows);
+    let plan = diff(&desired, &rows);
     assert_eq!(
         (summary(&plan).as_slice(), plan.adopted_tags.len()),
         (&["+web[]".to_owned()][..], 0)
@@ -214,55 +215,55 @@ fn restores_tags_without_tag_override() {
 
 #[test]
 fn batches_many_checks() {
-    let mut wanted = wanted(&[]);
+    let mut desired = desired(&[]);
     for number in 0..100 {
         let definition =
             CheckDefinition { name: format!("c{number}").into(), ..Default::default() };
         let row = Arc::new(definition.row("n", None));
-        wanted.checks.push(WantedCheck { row, output_deferred: false });
+        desired.checks.push(DesiredCheck { row, output_deferred: false });
     }
     let rows = CatalogRows { node: Some(Arc::new(node())), ..CatalogRows::default() };
-    assert_eq!(diff(&wanted, &rows).commands.len(), 2);
+    assert_eq!(diff(&desired, &rows).commands.len(), 2);
 }
 
 #[test]
 fn matches_ids_case_insensitively() {
-    let old = wanted(&[web()]);
-    let new = wanted(&[json!({"Name": "web", "ID": "WEB", "Check": {"TTL": "1s"}})]);
-    assert_eq!(run(&new, &holding(&old)), ["+WEB[service:WEB]"]);
+    let old = desired(&[web()]);
+    let new = desired(&[json!({"Name": "web", "ID": "WEB", "Check": {"TTL": "1s"}})]);
+    assert_eq!(run(&new, &matching_rows(&old)), ["+WEB[service:WEB]"]);
 }
 
 #[test]
 fn converges_with_ids_differing_only_in_case() {
     let checked = |id: &str| json!({"Name": id, "ID": id, "Check": {"TTL": "1s"}});
-    let wanted = wanted(&[checked("web"), checked("WEB")]);
+    let desired = desired(&[checked("web"), checked("WEB")]);
     let (mut store, mut index) = (Store::default(), 0);
-    apply(&mut store, &mut index, diff(&wanted, &CatalogRows::default()), false);
-    assert_eq!(run(&wanted, &rows_of(&store)), [""; 0]);
+    apply(&mut store, &mut index, diff(&desired, &CatalogRows::default()), false);
+    assert_eq!(run(&desired, &read_rows(&store)), [""; 0]);
 }
 
 #[test]
 fn protects_consul_service_only_in_default_namespace() {
-    let mut rows = holding(&wanted(&[]));
+    let mut rows = matching_rows(&desired(&[]));
     for namespace in ["default", "team"] {
         let mut row = NodeService::new("consul".into(), "consul".into());
         row.namespace = namespace.into();
         rows.services.push(Arc::new(row));
     }
-    assert_eq!(run(&wanted(&[]), &rows), ["-consul/"]);
+    assert_eq!(run(&desired(&[]), &rows), ["-consul/"]);
 }
 
 #[test]
 fn writes_checks_per_namespace() {
     let in_team = json!({"Name": "web", "Namespace": "team", "Check": {"TTL": "1s"}});
-    let wanted = wanted(&[web(), in_team]);
-    let mut rows = holding(&wanted);
+    let desired = desired(&[web(), in_team]);
+    let mut rows = matching_rows(&desired);
     rows.checks.clear();
-    assert_eq!(run(&wanted, &rows), ["+-[service:web]", "+-[service:web]"]);
+    assert_eq!(run(&desired, &rows), ["+-[service:web]", "+-[service:web]"]);
 }
 
 /// Reads the node's rows from a real store.
-fn rows_of(store: &Store) -> CatalogRows {
+fn read_rows(store: &Store) -> CatalogRows {
     let scope = Scope::default();
     let node =
         query::NodeServices { scope: scope.clone(), namespace: "*".into(), node: "n".into() };
@@ -284,7 +285,7 @@ fn apply(store: &mut Store, index: &mut u64, mut plan: Plan, backwards: bool) {
         let request_id = RequestId(0, *index);
         let envelope = Envelope { format: FORMAT, now: 0, request_id, command };
         let applied = store.apply(*index, &envelope);
-        assert!(!matches!(applied.reply, Reply::Refused(_)), "{:?}", applied.reply);
+        assert!(!matches!(applied.reply, Reply::Rejected(_)), "{:?}", applied.reply);
     }
 }
 
@@ -295,11 +296,11 @@ fn any_services() -> impl Strategy<Value = Vec<Value>> {
     let id = ("[abc]", prop::sample::select(vec!["default", "team"]));
     prop::collection::btree_map(id, one, 0..4).prop_map(|services| {
         let body = |((id, namespace), one): ((String, &str), One)| {
-            let (name, upper, port, tags, checks, free) = one;
+            let (name, upper, port, tags, checks, tag_override) = one;
             let id = if upper { id.to_uppercase() } else { id };
             let checks = vec![json!({"TTL": "1s"}); checks];
             json!({"ID": id, "Namespace": namespace, "Name": name, "Port": port, "Tags": tags, "Checks": checks,
-                   "EnableTagOverride": free})
+                   "EnableTagOverride": tag_override})
         };
         services.into_iter().map(body).collect()
     })
@@ -314,32 +315,32 @@ proptest! {
         let team = Namespace { name: "team".into(), ..Namespace::builtin("default") };
         let commands = vec![Command::NamespacePut { namespace: team, create: true }];
         apply(&mut store, &mut index, Plan { commands, ..Plan::default() }, false);
-        apply(&mut store, &mut index, diff(&wanted(&before), &CatalogRows::default()), backwards);
-        let wanted = wanted(&after);
-        let plan = diff(&wanted, &rows_of(&store));
+        apply(&mut store, &mut index, diff(&desired(&before), &CatalogRows::default()), backwards);
+        let desired = desired(&after);
+        let plan = diff(&desired, &read_rows(&store));
         apply(&mut store, &mut index, plan, backwards);
-        let rows = rows_of(&store);
-        let again = diff(&wanted, &rows);
+        let rows = read_rows(&store);
+        let again = diff(&desired, &rows);
         prop_assert_eq!(summary(&again), Vec::<String>::new());
-        prop_assert_eq!(rows.services.len(), wanted.services.len());
-        prop_assert_eq!(rows.checks.len(), wanted.checks.len());
+        prop_assert_eq!(rows.services.len(), desired.services.len());
+        prop_assert_eq!(rows.checks.len(), desired.checks.len());
     }
 }
 
 #[test]
 fn leaving_partition_removes_only_own_rows() {
-    let mut rows = holding(&wanted(&[web()]));
+    let mut rows = matching_rows(&desired(&[web()]));
     let leave = |partition: &str, rows: &CatalogRows| -> Vec<String> {
-        departure(&node(), partition, rows).iter().map(describe).collect()
+        leave_partition_commands(&node(), partition, rows).iter().map(describe).collect()
     };
     assert_eq!(leave("ops", &rows), ["-/"], "the whole node");
     let consul = NodeService::new("consul".into(), "consul".into());
     rows.services.push(Arc::new(consul));
     rows.checks.push(Arc::new(HealthCheck::new("n".into(), SERF_HEALTH.into())));
     assert_eq!(leave("default", &rows), ["-web/"], "the server stays");
-    for command in departure(&node(), "ops", &rows) {
-        let Command::Deregister(gone) = command else { panic!("{command:?}") };
-        assert_eq!((&*gone.scope.partition, &*gone.node), ("ops", "n"));
+    for command in leave_partition_commands(&node(), "ops", &rows) {
+        let Command::Deregister(deregistration) = command else { panic!("{command:?}") };
+        assert_eq!((&*deregistration.scope.partition, &*deregistration.node), ("ops", "n"));
     }
     rows.node = Some(Arc::new(Node { id: "another".into(), ..node() }));
     for partition in ["ops", "default"] {

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use model::{agent::RowId, tenancy::DEFAULT};
+use model::{agent::ScopedId, tenancy::DEFAULT};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 /// Maximum length of an encoded ID, in bytes. File systems allow 255 per name.
@@ -16,7 +16,7 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_');
 /// Returns a file name that is unique to `id` and never a path. Characters other than letters,
 /// digits, `-` and `_` are percent-encoded. Long IDs are truncated and suffixed with a hash.
 /// Non-default namespaces add a `<namespace>.` prefix.
-pub(in crate::local) fn file_name(id: &RowId) -> String {
+pub(in crate::local) fn file_name(id: &ScopedId) -> String {
     let name = match &*id.namespace {
         DEFAULT => encoded(&id.id, MAX_ID),
         namespace => {
@@ -26,10 +26,10 @@ pub(in crate::local) fn file_name(id: &RowId) -> String {
     name + ".json"
 }
 
-fn encoded(id: &str, longest: usize) -> String {
+fn encoded(id: &str, max_len: usize) -> String {
     let mut name = utf8_percent_encode(id, ESCAPED).to_string();
-    if name.len() > longest {
-        name.truncate(longest);
+    if name.len() > max_len {
+        name.truncate(max_len);
         // Writing to a String cannot fail.
         let _ = write!(name, "~{:032x}", fnv_1a(id.as_bytes()));
     }
@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     fn plain(id: &str) -> String {
-        file_name(&RowId::plain(id))
+        file_name(&ScopedId::in_default_namespace(id))
     }
 
     #[test]
@@ -66,7 +66,7 @@ mod tests {
     fn long_ids_get_distinct_names() {
         let (one, two) = (plain(&"a".repeat(1_000)), plain(&"a".repeat(1_001)));
         assert!(one != two && one.len() < 250);
-        let long = |id: usize| file_name(&RowId::new(&"n".repeat(300), &"a".repeat(id)));
+        let long = |id: usize| file_name(&ScopedId::new(&"n".repeat(300), &"a".repeat(id)));
         assert!(long(1_000) != long(1_001) && long(1_000).len() < 250);
     }
 
@@ -74,7 +74,7 @@ mod tests {
         #[test]
         fn different_ids_have_different_names(one in "[a%./~-]{0,5}", two in "[a%./~-]{0,5}") {
             prop_assert_eq!(one == two, plain(&one) == plain(&two));
-            let in_namespace = |id: &str| file_name(&RowId::new("a", id));
+            let in_namespace = |id: &str| file_name(&ScopedId::new("a", id));
             prop_assert_eq!(one == two, in_namespace(&one) == in_namespace(&two));
             prop_assert_ne!(plain(&one), in_namespace(&two));
         }

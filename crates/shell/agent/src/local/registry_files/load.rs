@@ -6,10 +6,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use model::agent::RowId;
+use model::agent::ScopedId;
 
-use super::{RegistryFiles, StoreError, TEMPORARY, error, file_name, remove};
-use crate::local::stored::{Damage, StoredCheck, StoredService, StoredState};
+use super::{RegistryFiles, StoreError, TEMP_EXTENSION, error, file_name, remove};
+use crate::local::stored::{DecodeError, StoredCheck, StoredService, StoredState};
 
 /// The contents of the files.
 #[derive(Debug, Default)]
@@ -17,7 +17,7 @@ pub(in crate::local) struct Loaded {
     pub(in crate::local) services: Vec<StoredService>,
     pub(in crate::local) checks: Vec<StoredCheck>,
     /// TTL states that have not expired.
-    pub(in crate::local) states: BTreeMap<RowId, StoredState>,
+    pub(in crate::local) states: BTreeMap<ScopedId, StoredState>,
     /// Files that were skipped.
     pub(in crate::local) damaged: Vec<DamagedFile>,
 }
@@ -26,7 +26,7 @@ pub(in crate::local) struct Loaded {
 #[derive(Debug)]
 pub(in crate::local) struct DamagedFile {
     pub(in crate::local) path: PathBuf,
-    pub(in crate::local) damage: Damage,
+    pub(in crate::local) damage: DecodeError,
 }
 
 impl fmt::Display for DamagedFile {
@@ -46,14 +46,18 @@ impl RegistryFiles {
         let mut loaded = Loaded::default();
         let mut damaged = Vec::new();
         for (path, service) in read_all(&self.services, StoredService::decode, &mut damaged)? {
-            if self
-                .claim(&path, &self.services.join(file_name(&RowId::of_service(&service.row))))?
-            {
+            if self.normalize_name(
+                &path,
+                &self.services.join(file_name(&ScopedId::from_service(&service.row))),
+            )? {
                 loaded.services.push(service);
             }
         }
         for (path, check) in read_all(&self.checks, StoredCheck::decode, &mut damaged)? {
-            if self.claim(&path, &self.checks.join(file_name(&RowId::of_check(&check.row))))? {
+            if self.normalize_name(
+                &path,
+                &self.checks.join(file_name(&ScopedId::from_check(&check.row))),
+            )? {
                 loaded.checks.push(check);
             }
         }
@@ -61,7 +65,7 @@ impl RegistryFiles {
         for (path, state) in read_all(&self.states, decode, &mut damaged)? {
             if state.expires <= now {
                 remove(&path)?;
-            } else if self.claim(&path, &self.states.join(file_name(&state.id())))? {
+            } else if self.normalize_name(&path, &self.states.join(file_name(&state.id())))? {
                 loaded.states.insert(state.id(), state);
             }
         }
@@ -71,28 +75,28 @@ impl RegistryFiles {
 
     /// Renames a file to its canonical name. If a file of that name exists, it is newer: removes
     /// `path` and returns `false`.
-    fn claim(&self, path: &Path, proper: &Path) -> Result<bool, StoreError> {
-        if path == proper {
+    fn normalize_name(&self, path: &Path, canonical: &Path) -> Result<bool, StoreError> {
+        if path == canonical {
             return Ok(true);
         }
-        if proper.exists() {
+        if canonical.exists() {
             remove(path)?;
             return Ok(false);
         }
-        fs::rename(path, proper).map_err(|reason| error("rename", path, reason))?;
+        fs::rename(path, canonical).map_err(|reason| error("rename", path, reason))?;
         Ok(true)
     }
 }
 
 fn read_all<T>(
     directory: &Path,
-    decode: impl Fn(&[u8]) -> Result<T, Damage>,
+    decode: impl Fn(&[u8]) -> Result<T, DecodeError>,
     damaged: &mut Vec<DamagedFile>,
 ) -> Result<Vec<(PathBuf, T)>, StoreError> {
-    let listed = |reason| error("list", directory, reason);
+    let list_error = |reason| error("list", directory, reason);
     let mut paths = Vec::new();
-    for entry in fs::read_dir(directory).map_err(listed)? {
-        let entry = entry.map_err(listed)?;
+    for entry in fs::read_dir(directory).map_err(list_error)? {
+        let entry = entry.map_err(list_error)?;
         if entry.file_type().is_ok_and(|kind| kind.is_file()) {
             paths.push(entry.path());
         }
@@ -101,11 +105,11 @@ fn read_all<T>(
     paths.sort();
     let mut read = Vec::new();
     for path in paths {
-        if path.extension().is_some_and(|extension| extension == TEMPORARY) {
+        if path.extension().is_some_and(|extension| extension == TEMP_EXTENSION) {
             remove(&path)?;
             continue;
         }
-        match fs::read(&path).map_err(Damage::from).and_then(|bytes| decode(&bytes)) {
+        match fs::read(&path).map_err(DecodeError::from).and_then(|bytes| decode(&bytes)) {
             Ok(value) => read.push((path, value)),
             Err(damage) => damaged.push(DamagedFile { path, damage }),
         }

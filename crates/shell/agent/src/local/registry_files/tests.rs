@@ -51,11 +51,11 @@ fn loads_committed_changes() {
     let loaded = RegistryFiles::open(dir.path()).unwrap().load(50).unwrap();
     assert_eq!(loaded.services, [*service("a/b")]);
     assert_eq!(loaded.checks, [*check("c:1")]);
-    assert_eq!(loaded.states[&RowId::plain("c:1")], state("c:1", 100));
+    assert_eq!(loaded.states[&ScopedId::in_default_namespace("c:1")], state("c:1", 100));
     store
         .commit(&[
-            Change::RemoveService(RowId::plain("a/b")),
-            Change::RemoveCheck(RowId::plain("c:1")),
+            Change::RemoveService(ScopedId::in_default_namespace("a/b")),
+            Change::RemoveCheck(ScopedId::in_default_namespace("c:1")),
         ])
         .unwrap();
     let loaded = store.load(50).unwrap();
@@ -83,10 +83,10 @@ fn reports_and_skips_corrupt_files() {
     fs::write(store.states.join("bytes.json"), [0xff, 0]).unwrap();
     let loaded = store.load(0).unwrap();
     assert_eq!(ids(&loaded).0, ["good"]);
-    let named: Vec<String> = loaded.damaged.iter().map(ToString::to_string).collect();
-    assert_eq!(named.len(), 3);
+    let messages: Vec<String> = loaded.damaged.iter().map(ToString::to_string).collect();
+    assert_eq!(messages.len(), 3);
     for name in ["torn.json", "zero.json", "bytes.json"] {
-        assert!(named.iter().any(|text| text.contains(name)), "{name} in {named:?}");
+        assert!(messages.iter().any(|text| text.contains(name)), "{name} in {messages:?}");
     }
     assert!(store.services.join("torn.json").exists());
 }
@@ -133,6 +133,9 @@ fn removing_missing_file_succeeds() {
     let dir = TestDir::new();
     let store = RegistryFiles::open(dir.path()).unwrap();
     store
-        .commit(&[Change::RemoveService(RowId::plain("x")), Change::RemoveCheck(RowId::plain("y"))])
+        .commit(&[
+            Change::RemoveService(ScopedId::in_default_namespace("x")),
+            Change::RemoveCheck(ScopedId::in_default_namespace("y")),
+        ])
         .unwrap();
 }

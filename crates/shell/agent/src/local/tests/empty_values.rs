@@ -6,11 +6,12 @@ use crate::local::diff::{CatalogRows, diff};
 #[tokio::test]
 async fn empty_meta_and_tags_survive_a_restart_and_cause_no_further_sync() {
     let dir = TestDir::new();
-    let wanted = |local: &Local| local.shared.with(|state| state.wanted(local.node())).1;
+    let desired =
+        |local: &Local| local.shared.with_registry(|state| state.desired_state(local.node())).1;
     let local = open(&dir);
     let body = json!({"Name": "web", "Meta": {}, "Tags": [], "Check": {"TTL": "1h"}});
     register(&local, body).await.unwrap();
-    let before = wanted(&local);
+    let before = desired(&local);
     let catalog = CatalogRows {
         node: Some(before.node.clone()),
         services: before.services.clone(),
@@ -19,7 +20,7 @@ async fn empty_meta_and_tags_survive_a_restart_and_cause_no_further_sync() {
     drop(local);
 
     let local = open(&dir);
-    let after = wanted(&local);
+    let after = desired(&local);
     assert_eq!(json!(after.services[0])["Meta"], json!({}));
     assert_eq!(diff(&after, &catalog).commands, []);
     let health = local.status_by_id(DEFAULT, "web").unwrap();

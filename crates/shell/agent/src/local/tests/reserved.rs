@@ -7,8 +7,8 @@ use crate::local::{
 };
 
 fn published_checks(local: &Local) -> Vec<(String, String)> {
-    let (_, wanted) = local.shared.with(|state| state.wanted(local.node()));
-    wanted.checks.iter().map(|c| (c.row.check_id.to_string(), c.row.status.to_string())).collect()
+    let (_, desired) = local.shared.with_registry(|state| state.desired_state(local.node()));
+    desired.checks.iter().map(|c| (c.row.check_id.to_string(), c.row.status.to_string())).collect()
 }
 
 #[tokio::test]
@@ -38,10 +38,17 @@ async fn stored_reserved_ids_are_loaded_but_not_synced() {
     let local = open(&dir);
     assert_eq!((local.services(DEFAULT).len(), local.checks(DEFAULT).len()), (2, 3));
     assert!(published_checks(&local).is_empty());
-    assert_eq!(local.shared.with(|state| state.wanted(local.node())).1.services.len(), 1);
-    local.shared.with(|state| {
+    assert_eq!(
+        local.shared.with_registry(|state| state.desired_state(local.node())).1.services.len(),
+        1
+    );
+    local.shared.with_registry(|state| {
         let passing = Outcome { status: CheckStatus::Passing, output: String::new() };
-        state.set_status(&RowId::plain("_node_maintenance"), passing, local.shared.moment());
+        state.set_status(
+            &ScopedId::in_default_namespace("_node_maintenance"),
+            passing,
+            local.shared.change_time(),
+        );
     });
     local.set_node_maintenance(true, "").await.unwrap();
     assert_eq!(published_checks(&local), [("_node_maintenance".into(), "critical".into())]);
@@ -49,7 +56,7 @@ async fn stored_reserved_ids_are_loaded_but_not_synced() {
 
 #[tokio::test]
 async fn sidecar_port_avoids_named_ports() {
-    let local = memory();
+    let local = in_memory();
     let ports = |first: u16| json!([{"Name": "a", "Port": first, "Default": true}, {"Name": "b", "Port": first + 1}]);
     register(&local, json!({"Name": "db", "Ports": ports(21_000)})).await.unwrap();
     let web = json!({"Name": "web", "Ports": ports(21_002), "Connect": {"SidecarService": {}}});

@@ -15,7 +15,7 @@ fn pg(tag: &str) -> Value {
 /// Syncs once, and returns the tag on which the agent, the catalog and the check then agree.
 async fn synced_tag(local: &Local, catalog: &Arc<TestCatalog>) -> String {
     let stop = CancellationToken::new();
-    local.shared.with(registry::Registry::touch);
+    local.shared.with_registry(registry::Registry::bump_version);
     tokio::join!(local.run(Arc::clone(catalog), stop.clone()), async {
         local.flush(Instant::now() + Duration::from_secs(30)).await.unwrap();
         stop.cancel();
@@ -40,7 +40,7 @@ fn override_tag(catalog: &TestCatalog, tag: &str) {
 
 #[tokio::test]
 async fn latest_tag_writer_wins() {
-    let (local, catalog) = (memory(), Arc::default());
+    let (local, catalog) = (in_memory(), Arc::default());
     for tag in ["replica", "primary", "primary"] {
         register(&local, pg(tag)).await.unwrap();
         assert_eq!(synced_tag(&local, &catalog).await, tag);

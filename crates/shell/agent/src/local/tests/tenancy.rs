@@ -9,20 +9,20 @@ fn web(namespace: &str) -> Value {
            "Connect": {"SidecarService": {}}})
 }
 
-async fn two_webs(local: &Local) {
+async fn register_in_two_namespaces(local: &Local) {
     for namespace in ["", "team"] {
         register(local, web(namespace)).await.unwrap();
     }
 }
 
-fn keys<V>(map: &std::collections::BTreeMap<RowId, V>) -> Vec<String> {
+fn keys<V>(map: &std::collections::BTreeMap<ScopedId, V>) -> Vec<String> {
     map.keys().map(ToString::to_string).collect()
 }
 
 #[tokio::test]
 async fn same_id_coexists_in_two_namespaces() {
-    let local = memory();
-    two_webs(&local).await;
+    let local = in_memory();
+    register_in_two_namespaces(&local).await;
     let all = ["web", "web-sidecar-proxy", "team/web", "team/web-sidecar-proxy"];
     assert_eq!(keys(&local.services(ALL_NAMESPACES)), all);
     assert_eq!(keys(&local.services("team")), all[2..]);
@@ -37,7 +37,7 @@ async fn same_id_coexists_in_two_namespaces() {
     assert_eq!(local.status_by_name("team", "web").len(), 1);
     // Each sidecar aliases the instance in its own namespace.
     let alias = |namespace| {
-        let id = RowId::new(namespace, "service:web-sidecar-proxy:2");
+        let id = ScopedId::new(namespace, "service:web-sidecar-proxy:2");
         local.checks(namespace)[&id].status.to_string()
     };
     assert_eq!((alias(DEFAULT).as_str(), alias("team").as_str()), ("critical", "passing"));
@@ -58,7 +58,7 @@ async fn same_id_coexists_in_two_namespaces() {
 async fn persists_each_namespace_in_separate_file() {
     let dir = TestDir::new();
     let local = open(&dir);
-    two_webs(&local).await;
+    register_in_two_namespaces(&local).await;
     local.update_ttl("team", "service:web", CheckStatus::Warning, "slow").await.unwrap();
     let services = local.services(ALL_NAMESPACES);
     drop(local);
@@ -69,30 +69,33 @@ async fn persists_each_namespace_in_separate_file() {
     let local = open(&dir);
     assert_eq!(local.services(ALL_NAMESPACES), services);
     let status = |namespace| {
-        let id = RowId::new(namespace, "service:web");
+        let id = ScopedId::new(namespace, "service:web");
         local.checks(namespace)[&id].status.to_string()
     };
     assert_eq!((status(DEFAULT).as_str(), status("team").as_str()), ("critical", "warning"));
     local.deregister_service(DEFAULT, "web").await.unwrap();
-    let left = ["team/web", "team/web-sidecar-proxy"];
-    assert_eq!(keys(&open(&dir).services(ALL_NAMESPACES)), left);
+    let remaining = ["team/web", "team/web-sidecar-proxy"];
+    assert_eq!(keys(&open(&dir).services(ALL_NAMESPACES)), remaining);
 }
 
 #[tokio::test]
 async fn node_checks_apply_to_every_namespace() {
-    let local = memory();
-    two_webs(&local).await;
+    let local = in_memory();
+    register_in_two_namespaces(&local).await;
     let check = json!({"Name": "mem", "TTL": "1h", "Namespace": "team", "Status": "passing"});
     register_check(&local, check).await.unwrap();
-    assert_eq!(&*local.checks(DEFAULT)[&RowId::plain("mem")].namespace, "default");
-    let of_team = |local: &Local| local.status_by_id("team", "web").unwrap().checks.len();
-    assert_eq!(of_team(&local), 2);
+    assert_eq!(
+        &*local.checks(DEFAULT)[&ScopedId::in_default_namespace("mem")].namespace,
+        "default"
+    );
+    let team_check_count = |local: &Local| local.status_by_id("team", "web").unwrap().checks.len();
+    assert_eq!(team_check_count(&local), 2);
     // A check of the node can be reached from any namespace.
     local.update_ttl("team", "mem", CheckStatus::Warning, "").await.unwrap();
     // A service check is reachable only from its own namespace.
     assert!(local.update_ttl("other", "service:web", CheckStatus::Passing, "").await.is_err());
     local.deregister_check("team", "mem").await.unwrap();
-    assert_eq!(of_team(&local), 1);
+    assert_eq!(team_check_count(&local), 1);
 }
 
 #[tokio::test]
@@ -113,29 +116,29 @@ async fn deregisters_node_check_stored_with_namespace() {
 
 #[tokio::test]
 async fn check_attaches_to_service_in_its_namespace() {
-    let local = memory();
+    let local = in_memory();
     register(&local, json!({"Name": "web", "Namespace": "team"})).await.unwrap();
     let check = |namespace: &str| json!({"Name": "c", "ServiceID": "web", "TTL": "1h", "Namespace": namespace});
     let error = register_check(&local, check("")).await.unwrap_err().to_string();
     assert_eq!(error, "ServiceID \"web\" does not exist");
     register_check(&local, check("team")).await.unwrap();
     assert_eq!(keys(&local.checks(ALL_NAMESPACES)), ["team/c"]);
-    for impossible in ["*", "../x", "Team"] {
-        let text = register(&local, web(impossible)).await.unwrap_err().to_string();
+    for invalid in ["*", "../x", "Team"] {
+        let text = register(&local, web(invalid)).await.unwrap_err().to_string();
         assert!(text.starts_with("Invalid service: invalid namespace name"), "{text}");
     }
 }
 
 #[tokio::test]
 async fn reload_distinguishes_namespaces() {
-    let local = memory();
+    let local = in_memory();
     let definition = |namespace: &str| ServiceDefinition::decode(&web(namespace)).unwrap();
     let both = vec![definition(""), definition("team")];
     assert!(local.load_files(both, Vec::new()).await.is_empty());
     assert_eq!(local.services(ALL_NAMESPACES).len(), 4);
     assert!(local.load_files(vec![definition("team")], Vec::new()).await.is_empty());
-    let left = ["team/web", "team/web-sidecar-proxy"];
-    assert_eq!(keys(&local.services(ALL_NAMESPACES)), left);
+    let remaining = ["team/web", "team/web-sidecar-proxy"];
+    assert_eq!(keys(&local.services(ALL_NAMESPACES)), remaining);
 }
 
 fn in_partition(partition: &str, dir: &TestDir) -> Local {
@@ -165,5 +168,8 @@ async fn rejects_definitions_for_other_partitions() {
     // The agent is moved to another partition, and its registrations with it.
     let local = in_partition("dev", &dir);
     assert_eq!(&*local.service(DEFAULT, "web").unwrap().partition, "dev");
-    assert_eq!(&*local.checks(DEFAULT)[&RowId::plain("service:web")].partition, "dev");
+    assert_eq!(
+        &*local.checks(DEFAULT)[&ScopedId::in_default_namespace("service:web")].partition,
+        "dev"
+    );
 }

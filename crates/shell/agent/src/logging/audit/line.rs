@@ -13,7 +13,7 @@ use crate::system::wall_clock::now;
 
 /// The token identity recorded for a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Auditor {
+pub struct AuditIdentity {
     accessor: Str,
     description: Str,
     create_time: Option<Timestamp>,
@@ -21,7 +21,7 @@ pub struct Auditor {
 
 /// Guard for a request in progress. Logs the completion event on drop.
 #[derive(Debug)]
-pub struct Audited {
+pub struct AuditGuard {
     log: AuditLog,
     auth: Value,
     request: Value,
@@ -29,7 +29,7 @@ pub struct Audited {
     status: Option<u16>,
 }
 
-impl From<&Identity> for Auditor {
+impl From<&Identity> for AuditIdentity {
     fn from(identity: &Identity) -> Self {
         let token = identity.token();
         Self {
@@ -41,36 +41,36 @@ impl From<&Identity> for Auditor {
 }
 
 impl AuditLog {
-    /// Logs the start of a request. `program` and `host` are client-supplied.
+    /// Logs the start of a request. `user_agent` and `host` are client-supplied.
     pub fn begin(
         &self,
-        who: &Auditor,
+        identity: &AuditIdentity,
         [method, path]: [&str; 2],
-        [program, host]: [&str; 2],
-        from: Option<SocketAddr>,
-    ) -> Audited {
+        [user_agent, host]: [&str; 2],
+        remote_addr: Option<SocketAddr>,
+    ) -> AuditGuard {
         let auth = json!({
-            "accessor_id": who.accessor,
-            "description": who.description,
-            "create_time": who.create_time,
+            "accessor_id": identity.accessor,
+            "description": identity.description,
+            "create_time": identity.create_time,
         });
         let request = json!({
             "operation": method,
             "endpoint": path,
-            "remote_addr": from.map(|address| address.to_string()).unwrap_or_default(),
-            "user_agent": program,
+            "remote_addr": remote_addr.map(|address| address.to_string()).unwrap_or_default(),
+            "user_agent": user_agent,
             "host": host,
             "request_id": Uuid::new_v4().to_string(),
         });
-        let audited = Audited { log: self.clone(), auth, request, status: None };
-        audited.write("OperationStart");
-        audited
+        let guard = AuditGuard { log: self.clone(), auth, request, status: None };
+        guard.write("OperationStart");
+        guard
     }
 }
 
-impl Audited {
+impl AuditGuard {
     /// Sets the response status for the completion event.
-    pub const fn end(&mut self, status: u16) {
+    pub const fn set_status(&mut self, status: u16) {
         self.status = Some(status);
     }
 
@@ -93,7 +93,7 @@ impl Audited {
     }
 }
 
-impl Drop for Audited {
+impl Drop for AuditGuard {
     fn drop(&mut self) {
         self.write("OperationComplete");
     }

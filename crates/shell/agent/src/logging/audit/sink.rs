@@ -13,41 +13,41 @@ use crate::LogFile;
 
 /// Path that selects stdout. It is not opened as a file, which fails if stdout is a socket, as
 /// under systemd.
-const OUTPUT: &str = "/dev/stdout";
+const STDOUT_PATH: &str = "/dev/stdout";
 /// Maximum distance from the end of the file to search for the start of the last line, in bytes.
 const MAX_TORN_BYTES: u64 = 1 << 20;
 
 trait Output: Write + Send {
     /// Removes the last `length` bytes.
-    fn take_back(&mut self, length: u64) -> io::Result<()>;
+    fn truncate_tail(&mut self, length: u64) -> io::Result<()>;
 }
 
 impl Output for LogFile {
-    fn take_back(&mut self, length: u64) -> io::Result<()> {
-        Self::take_back(self, length)
+    fn truncate_tail(&mut self, length: u64) -> io::Result<()> {
+        Self::truncate_tail(self, length)
     }
 }
 
 impl Output for io::Stdout {
-    fn take_back(&mut self, _: u64) -> io::Result<()> {
+    fn truncate_tail(&mut self, _: u64) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
 }
 
-pub(super) struct Place {
+pub(super) struct SinkWriter {
     name: String,
-    to: Box<dyn Output>,
+    output: Box<dyn Output>,
     /// Number of lines dropped since the last successful write.
-    lost: usize,
+    dropped: usize,
     /// `true` if the output ends with a partial line that could not be removed.
     is_torn: bool,
 }
 
-impl Place {
+impl SinkWriter {
     pub(super) fn open(sink: &AuditSink) -> io::Result<Self> {
         let name = sink.name.clone();
-        if sink.file.path.to_str() == Some(OUTPUT) {
-            return Ok(Self { name, to: Box::new(io::stdout()), lost: 0, is_torn: false });
+        if sink.file.path.to_str() == Some(STDOUT_PATH) {
+            return Ok(Self { name, output: Box::new(io::stdout()), dropped: 0, is_torn: false });
         }
         let mut file = LogFile::open(sink.file.clone())?;
         // The agent may be allowed to write the file but not to read it.
@@ -55,28 +55,33 @@ impl Place {
         // Remove only a partial JSON object; anything else just gets a newline.
         let is_partial = serde_json::from_slice::<serde::de::IgnoredAny>(&tail).is_err();
         let is_removed =
-            tail.starts_with(b"{") && is_partial && file.take_back(tail.len() as u64).is_ok();
+            tail.starts_with(b"{") && is_partial && file.truncate_tail(tail.len() as u64).is_ok();
         if is_removed {
             tracing::warn!(sink = name, "removed an incomplete line from the end of the audit log");
         }
-        Ok(Self { name, to: Box::new(file), lost: 0, is_torn: !tail.is_empty() && !is_removed })
+        Ok(Self {
+            name,
+            output: Box::new(file),
+            dropped: 0,
+            is_torn: !tail.is_empty() && !is_removed,
+        })
     }
 
     /// Writes `count` lines. Lines that fail are dropped, and later writes are still attempted.
     pub(super) fn write(&mut self, lines: &str, count: usize) {
         let mut written = 0;
         let Err(error) = self.append(lines.as_bytes(), &mut written) else {
-            if self.lost > 0 {
+            if self.dropped > 0 {
                 tracing::warn!(
                     sink = self.name,
-                    lost = self.lost,
+                    lost = self.dropped,
                     "audit log writes have resumed"
                 );
-                self.lost = 0;
+                self.dropped = 0;
             }
             return;
         };
-        if self.lost == 0 {
+        if self.dropped == 0 {
             tracing::error!(
                 sink = self.name, %error,
                 "failed to write the audit log; dropping lines while requests are still served"
@@ -84,18 +89,18 @@ impl Place {
         }
         let written = &lines.as_bytes()[..written];
         let torn = written.iter().rev().take_while(|byte| **byte != b'\n').count();
-        self.is_torn |= torn > 0 && self.to.take_back(torn as u64).is_err();
-        self.lost += count.saturating_sub(written.iter().filter(|byte| **byte == b'\n').count());
+        self.is_torn |= torn > 0 && self.output.truncate_tail(torn as u64).is_err();
+        self.dropped += count.saturating_sub(written.iter().filter(|byte| **byte == b'\n').count());
     }
 
     /// Like `write_all`, but counts the bytes that were `written` before an error.
     fn append(&mut self, bytes: &[u8], written: &mut usize) -> io::Result<()> {
         if self.is_torn {
-            self.to.write_all(b"\n")?;
+            self.output.write_all(b"\n")?;
             self.is_torn = false;
         }
         while *written < bytes.len() {
-            match self.to.write(&bytes[*written..]) {
+            match self.output.write(&bytes[*written..]) {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
                 Ok(more) => *written += more,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
@@ -108,12 +113,12 @@ impl Place {
 
 /// Returns the bytes after the last newline of a regular file.
 fn unterminated_line(path: &Path) -> io::Result<Vec<u8>> {
-    let found = path.metadata()?;
-    if !found.is_file() {
+    let metadata = path.metadata()?;
+    if !metadata.is_file() {
         return Ok(Vec::new());
     }
-    let mut tail = vec![0; found.len().min(MAX_TORN_BYTES) as usize];
-    let start = found.len() - tail.len() as u64;
+    let mut tail = vec![0; metadata.len().min(MAX_TORN_BYTES) as usize];
+    let start = metadata.len() - tail.len() as u64;
     File::open(path)?.read_exact_at(&mut tail, start)?;
     let line = tail.iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1);
     Ok(tail.split_off(line))
@@ -151,7 +156,7 @@ mod tests {
     }
 
     impl Output for Disk {
-        fn take_back(&mut self, length: u64) -> io::Result<()> {
+        fn truncate_tail(&mut self, length: u64) -> io::Result<()> {
             if self.is_append_only {
                 return Err(io::ErrorKind::PermissionDenied.into());
             }
@@ -165,16 +170,17 @@ mod tests {
     fn drops_lines_on_full_disk_and_recovers() {
         for (is_append_only, expected) in [(false, "a\nb\ne\n"), (true, "a\nb\ncc\ne\n")] {
             let disk = Disk { is_append_only, ..Disk::default() };
-            let to = Box::new(disk.clone());
-            let mut place = Place { name: "s".to_owned(), to, lost: 0, is_torn: false };
+            let output = Box::new(disk.clone());
+            let mut writer =
+                SinkWriter { name: "s".to_owned(), output, dropped: 0, is_torn: false };
             disk.state.lock().unwrap().0 = 6;
-            place.write("a\n", 1);
-            place.write("b\ncccc\n", 2);
-            place.write("dddd\n", 1);
-            assert_eq!(place.lost, 2);
+            writer.write("a\n", 1);
+            writer.write("b\ncccc\n", 2);
+            writer.write("dddd\n", 1);
+            assert_eq!(writer.dropped, 2);
             disk.state.lock().unwrap().0 = 100;
-            place.write("e\n", 1);
-            assert_eq!((place.lost, &*disk.state.lock().unwrap().1), (0, expected.as_bytes()));
+            writer.write("e\n", 1);
+            assert_eq!((writer.dropped, &*disk.state.lock().unwrap().1), (0, expected.as_bytes()));
         }
     }
 
@@ -186,16 +192,16 @@ mod tests {
             path: path.clone(),
             max_age: Duration::MAX,
             max_bytes: None,
-            kept: None,
+            max_files: None,
             mode: 0o600,
         };
         let sink = AuditSink { name: "s".to_owned(), file };
-        for (before, kept) in
+        for (before, retained) in
             [("{}\n{\"created_", "{}\n"), ("{}\n", "{}\n"), ("{}", "{}\n"), ("notes", "notes\n")]
         {
             fs::write(&path, before).unwrap();
-            Place::open(&sink).unwrap().write("[1]\n", 1);
-            assert_eq!(fs::read_to_string(&path).unwrap(), format!("{kept}[1]\n"));
+            SinkWriter::open(&sink).unwrap().write("[1]\n", 1);
+            assert_eq!(fs::read_to_string(&path).unwrap(), format!("{retained}[1]\n"));
         }
     }
 }

@@ -17,38 +17,38 @@ use nix::{
 
 /// A bound, blocking UDP socket.
 #[derive(Debug)]
-pub(crate) struct Datagrams {
+pub(crate) struct DatagramSocket {
     socket: UdpSocket,
     /// `true` if bound to a wildcard address, which requires packet info to learn the destination.
-    everywhere: bool,
+    is_wildcard: bool,
 }
 
 /// Source and local destination address of a query.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Client {
     pub(super) address: SocketAddr,
-    asked: Option<Asked>,
+    local_addr: Option<LocalAddr>,
 }
 
 /// Local destination address, from the packet info.
 #[derive(Clone, Copy, Debug)]
-enum Asked {
+enum LocalAddr {
     V4(in_addr),
     V6(in6_addr, u32),
 }
 
-impl Datagrams {
+impl DatagramSocket {
     /// Wraps `socket`, enabling packet info if it is bound to a wildcard address.
     pub(super) fn new(socket: UdpSocket) -> io::Result<Self> {
         let address = socket.local_addr()?;
-        let everywhere = address.ip().is_unspecified();
-        if everywhere && address.is_ipv4() {
+        let is_wildcard = address.ip().is_unspecified();
+        if is_wildcard && address.is_ipv4() {
             setsockopt(&socket, sockopt::Ipv4PacketInfo, &true)?;
-        } else if everywhere {
+        } else if is_wildcard {
             // Also covers IPv4, as IPv4-mapped addresses.
             setsockopt(&socket, sockopt::Ipv6RecvPacketInfo, &true)?;
         }
-        Ok(Self { socket, everywhere })
+        Ok(Self { socket, is_wildcard })
     }
 
     pub(super) const fn socket(&self) -> &UdpSocket {
@@ -57,30 +57,31 @@ impl Datagrams {
 
     /// Receives a datagram into `buffer`. Returns its length and sender.
     pub(super) fn receive(&self, buffer: &mut [u8]) -> io::Result<(usize, Client)> {
-        if !self.everywhere {
+        if !self.is_wildcard {
             let (length, address) = self.socket.recv_from(buffer)?;
-            return Ok((length, Client { address, asked: None }));
+            return Ok((length, Client { address, local_addr: None }));
         }
-        let mut parts = [IoSliceMut::new(buffer)];
+        let mut buffers = [IoSliceMut::new(buffer)];
         let mut control = nix::cmsg_space!(in6_pktinfo);
         let fd = self.socket.as_raw_fd();
         let received =
-            recvmsg::<SockaddrStorage>(fd, &mut parts, Some(&mut control), MsgFlags::empty())?;
-        let asked = received.cmsgs()?.find_map(|message| match message {
-            ControlMessageOwned::Ipv4PacketInfo(info) => Some(Asked::V4(info.ipi_spec_dst)),
+            recvmsg::<SockaddrStorage>(fd, &mut buffers, Some(&mut control), MsgFlags::empty())?;
+        let local_addr = received.cmsgs()?.find_map(|message| match message {
+            ControlMessageOwned::Ipv4PacketInfo(info) => Some(LocalAddr::V4(info.ipi_spec_dst)),
             ControlMessageOwned::Ipv6PacketInfo(info) => {
-                Some(Asked::V6(info.ipi6_addr, info.ipi6_ifindex))
+                Some(LocalAddr::V6(info.ipi6_addr, info.ipi6_ifindex))
             }
             _ => None,
         });
         let address = received.address.as_ref().and_then(socket_address);
         let address = address.ok_or_else(|| io::Error::other("datagram has no source address"))?;
-        Ok((received.bytes, Client { address, asked }))
+        Ok((received.bytes, Client { address, local_addr }))
     }
 
     /// Sends a reply from the address at which the query arrived.
     pub(super) fn send(&self, reply: &[u8], client: &Client) -> io::Result<()> {
-        let sent = client.asked.map(|asked| self.send_from(asked, reply, client.address));
+        let sent =
+            client.local_addr.map(|local_addr| self.send_from(local_addr, reply, client.address));
         match sent {
             Some(Ok(_)) => Ok(()),
             // Broadcast and multicast addresses cannot be used as a source.
@@ -88,23 +89,23 @@ impl Datagrams {
         }
     }
 
-    fn send_from(&self, asked: Asked, reply: &[u8], to: SocketAddr) -> nix::Result<usize> {
-        let (parts, to) = ([IoSlice::new(reply)], SockaddrStorage::from(to));
+    fn send_from(&self, local_addr: LocalAddr, reply: &[u8], to: SocketAddr) -> nix::Result<usize> {
+        let (buffers, to) = ([IoSlice::new(reply)], SockaddrStorage::from(to));
         let send = |control| {
             let fd = self.socket.as_raw_fd();
-            sendmsg(fd, &parts, &[control], MsgFlags::empty(), Some(&to))
+            sendmsg(fd, &buffers, &[control], MsgFlags::empty(), Some(&to))
         };
-        match asked {
-            Asked::V4(ipi_spec_dst) => {
+        match local_addr {
+            LocalAddr::V4(ipi_spec_dst) => {
                 let ipi_addr = in_addr { s_addr: 0 };
                 let info = in_pktinfo { ipi_ifindex: 0, ipi_spec_dst, ipi_addr };
                 send(ControlMessage::Ipv4PacketInfo(&info))
             }
-            Asked::V6(ipi6_addr, interface) => {
+            LocalAddr::V6(ipi6_addr, interface) => {
                 // Only link-local addresses need the interface; otherwise the routing table
                 // decides.
-                let is_local = Ipv6Addr::from(ipi6_addr.s6_addr).is_unicast_link_local();
-                let ipi6_ifindex = if is_local { interface } else { 0 };
+                let is_link_local = Ipv6Addr::from(ipi6_addr.s6_addr).is_unicast_link_local();
+                let ipi6_ifindex = if is_link_local { interface } else { 0 };
                 send(ControlMessage::Ipv6PacketInfo(&in6_pktinfo { ipi6_addr, ipi6_ifindex }))
             }
         }

@@ -3,14 +3,14 @@
 use dns::Step;
 
 /// Size of a message's header, in bytes.
-const HEADER: usize = 12;
+const HEADER_LEN: usize = 12;
 /// The response code for a name outside our domains when there are no recursors.
 const REFUSED: u8 = 5;
 
 /// Returns `dns.ptr_query` for names under `arpa.`, `dns.domain_query` for our domains and `None`
 /// otherwise, as in Consul.
-pub(super) fn name_of(packet: &[u8], step: &Step) -> Option<&'static str> {
-    let is_ours = match step {
+pub(super) fn query_metric(packet: &[u8], step: &Step) -> Option<&'static str> {
+    let is_authoritative = match step {
         Step::Ignore => return None,
         Step::Forward(_) => false,
         Step::Resolve(_) => true,
@@ -18,13 +18,13 @@ pub(super) fn name_of(packet: &[u8], step: &Step) -> Option<&'static str> {
     };
     match last_label(packet)?.eq_ignore_ascii_case(b"arpa") {
         true => Some("dns.ptr_query"),
-        false => is_ours.then_some("dns.domain_query"),
+        false => is_authoritative.then_some("dns.domain_query"),
     }
 }
 
 /// Returns the top-level label of the first question's name.
 fn last_label(packet: &[u8]) -> Option<&[u8]> {
-    let (mut rest, mut last) = (packet.get(HEADER..)?, None);
+    let (mut rest, mut last) = (packet.get(HEADER_LEN..)?, None);
     while let (length @ 1..64, after) = rest.split_first()? {
         let (label, after) = after.split_at_checked(usize::from(*length))?;
         (rest, last) = (after, Some(label));
@@ -41,7 +41,7 @@ mod tests {
     #[test]
     fn selects_metric_by_domain() {
         let name = |name: &[u8], code: u8| {
-            name_of(&[&[0; HEADER], name].concat(), &Step::Reply(vec![0, 0, 0x80, code]))
+            query_metric(&[&[0; HEADER_LEN], name].concat(), &Step::Reply(vec![0, 0, 0x80, code]))
         };
         assert_eq!(name(b"\x03web\x06consul\0", 0), Some("dns.domain_query"));
         assert_eq!(name(b"\x04arpa\x06consul\0", 3), Some("dns.domain_query"));
@@ -52,7 +52,7 @@ mod tests {
     proptest! {
         #[test]
         fn arbitrary_packets_never_panic(packet in prop::collection::vec(0..70_u8, 0..100)) {
-            let _ = name_of(&packet, &Step::Reply(packet.clone()));
+            let _ = query_metric(&packet, &Step::Reply(packet.clone()));
         }
     }
 }

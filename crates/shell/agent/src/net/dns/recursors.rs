@@ -8,8 +8,8 @@ use std::{
 
 use config::RecursorStrategy;
 use dns::{
-    Record, Request, Resolved, Step, Transport, Unfinished, Zone,
-    recurse::{self, Outgoing, Verdict},
+    PendingAnswer, Record, Request, Resolved, Step, Transport, Zone,
+    recurse::{self, RecursorQuery, ReplyKind},
 };
 use futures_util::future::join_all;
 use rand::seq::SliceRandom;
@@ -19,7 +19,7 @@ use tokio::{
     time::timeout,
 };
 
-use super::{Sender, Shared, framing::framed};
+use super::{QueryOrigin, Shared, framing::framed};
 
 /// Timeout used when `recursor_timeout` is 0.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -28,21 +28,21 @@ const MAX_PACKET: usize = 65_535;
 
 /// Returns SERVFAIL for use when the recursion limit is reached, so that the client tries another
 /// server.
-pub(super) fn busy(step: &Step) -> Option<Vec<u8>> {
+pub(super) fn overloaded_reply(step: &Step) -> Option<Vec<u8>> {
     match step {
-        Step::Forward(request) => recurse::failed(request),
-        Step::Resolve(unfinished) => recurse::failed(&unfinished.request),
+        Step::Forward(request) => recurse::servfail(request),
+        Step::Resolve(unfinished) => recurse::servfail(&unfinished.request),
         Step::Reply(_) | Step::Ignore => None,
     }
 }
 
 /// Completes a step through the recursors and returns the reply. `packet` is the client's query.
-/// The caller holds a permit from [`Shared::recursion`].
+/// The caller holds a permit from [`Shared::try_acquire_recursion`].
 pub(super) async fn complete(
     shared: &Shared,
     step: Step,
     packet: &[u8],
-    sender: Sender,
+    sender: QueryOrigin,
 ) -> Option<Vec<u8>> {
     let zone = shared.zone();
     match step {
@@ -63,18 +63,18 @@ async fn forward(
     packet: &[u8],
     transport: Transport,
 ) -> Option<Vec<u8>> {
-    for recursor in order(zone) {
-        let outgoing = Outgoing::forward(packet, request, rand::random());
-        if let Some(reply) = ask(zone, &outgoing, recursor, transport).await {
+    for recursor in ordered_recursors(zone) {
+        let outgoing = RecursorQuery::forward(packet, request, rand::random());
+        if let Some(reply) = query_recursor(zone, &outgoing, recursor, transport).await {
             return recurse::relay(request, reply, transport);
         }
     }
     tracing::warn!(name = %request.name, "all recursors failed");
-    recurse::failed(request)
+    recurse::servfail(request)
 }
 
 /// Resolves several names concurrently. Unresolvable names yield no records.
-async fn resolve(zone: &Zone, unfinished: &Unfinished) -> Resolved {
+async fn resolve(zone: &Zone, unfinished: &PendingAnswer) -> Resolved {
     let lookups = unfinished.names.iter().map(async |name| {
         let records: Vec<Record> = addresses(zone, name, unfinished.kind).await;
         (name.clone(), records)
@@ -83,9 +83,9 @@ async fn resolve(zone: &Zone, unfinished: &Unfinished) -> Resolved {
 }
 
 async fn addresses(zone: &Zone, name: &dns::DomainName, kind: dns::RecordType) -> Vec<Record> {
-    for recursor in order(zone) {
-        let outgoing = Outgoing::addresses(name, kind, rand::random());
-        if let Some(reply) = ask(zone, &outgoing, recursor, Transport::Udp).await {
+    for recursor in ordered_recursors(zone) {
+        let outgoing = RecursorQuery::addresses(name, kind, rand::random());
+        if let Some(reply) = query_recursor(zone, &outgoing, recursor, Transport::Udp).await {
             return recurse::records(&reply);
         }
     }
@@ -94,7 +94,7 @@ async fn addresses(zone: &Zone, name: &dns::DomainName, kind: dns::RecordType) -
 }
 
 /// Returns the recursors in the order given by the strategy.
-fn order(zone: &Zone) -> Vec<SocketAddr> {
+fn ordered_recursors(zone: &Zone) -> Vec<SocketAddr> {
     let config = zone.config();
     let mut recursors = config.recursors.clone();
     if config.recursor_strategy == RecursorStrategy::Random {
@@ -104,23 +104,23 @@ fn order(zone: &Zone) -> Vec<SocketAddr> {
 }
 
 /// Queries one recursor. Returns `None` on failure or timeout.
-async fn ask(
+async fn query_recursor(
     zone: &Zone,
-    outgoing: &Outgoing,
+    outgoing: &RecursorQuery,
     recursor: SocketAddr,
     transport: Transport,
 ) -> Option<Vec<u8>> {
-    let patience = match zone.config().recursor_timeout {
+    let recursor_timeout = match zone.config().recursor_timeout {
         Duration::ZERO => DEFAULT_TIMEOUT,
-        patience => patience,
+        recursor_timeout => recursor_timeout,
     };
     let exchange = async {
         match transport {
-            Transport::Udp => by_udp(outgoing, recursor).await,
-            Transport::Tcp => by_tcp(outgoing, recursor).await,
+            Transport::Udp => exchange_udp(outgoing, recursor).await,
+            Transport::Tcp => exchange_tcp(outgoing, recursor).await,
         }
     };
-    let error = match timeout(patience, exchange).await {
+    let error = match timeout(recursor_timeout, exchange).await {
         Ok(Ok(Some(reply))) => return Some(reply),
         Ok(Ok(None)) => io::Error::other("the recursor could not answer"),
         Ok(Err(error)) => error,
@@ -130,7 +130,10 @@ async fn ask(
     None
 }
 
-async fn by_udp(outgoing: &Outgoing, recursor: SocketAddr) -> io::Result<Option<Vec<u8>>> {
+async fn exchange_udp(
+    outgoing: &RecursorQuery,
+    recursor: SocketAddr,
+) -> io::Result<Option<Vec<u8>>> {
     let any: SocketAddr = match recursor {
         SocketAddr::V4(_) => (Ipv4Addr::UNSPECIFIED, 0).into(),
         SocketAddr::V6(_) => (Ipv6Addr::UNSPECIFIED, 0).into(),
@@ -143,18 +146,21 @@ async fn by_udp(outgoing: &Outgoing, recursor: SocketAddr) -> io::Result<Option<
     loop {
         let length = socket.recv(&mut buffer).await?;
         let reply = buffer.get(..length).unwrap_or_default();
-        match outgoing.judge(reply) {
-            Verdict::Answer => return Ok(Some(reply.to_vec())),
-            Verdict::Failed => return Ok(None),
-            Verdict::Stray => {}
+        match outgoing.classify(reply) {
+            ReplyKind::Answer => return Ok(Some(reply.to_vec())),
+            ReplyKind::Failed => return Ok(None),
+            ReplyKind::Unrelated => {}
         }
     }
 }
 
-async fn by_tcp(outgoing: &Outgoing, recursor: SocketAddr) -> io::Result<Option<Vec<u8>>> {
+async fn exchange_tcp(
+    outgoing: &RecursorQuery,
+    recursor: SocketAddr,
+) -> io::Result<Option<Vec<u8>>> {
     let mut stream = TcpStream::connect(recursor).await?;
     stream.write_all(&framed(outgoing.packet())?).await?;
     let mut reply = vec![0; usize::from(stream.read_u16().await?)];
     stream.read_exact(&mut reply).await?;
-    Ok((outgoing.judge(&reply) == Verdict::Answer).then_some(reply))
+    Ok((outgoing.classify(&reply) == ReplyKind::Answer).then_some(reply))
 }

@@ -10,19 +10,19 @@ use std::{
 
 use socket2::{Protocol, Type};
 
-use super::datagrams::Datagrams;
+use super::datagrams::DatagramSocket;
 use crate::net::bind;
 
 /// Read timeout after which a thread checks for shutdown, in case it was not woken.
-const LOOK_UP: Duration = Duration::from_secs(1);
+const SHUTDOWN_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Number of attempts to find an ephemeral port that is free for both UDP and TCP.
-const ATTEMPTS: u32 = 16;
+const BIND_ATTEMPTS: u32 = 16;
 
 /// The bound sockets of the DNS listener.
 #[derive(Debug)]
 pub(crate) struct DnsSockets {
     /// Blocking sockets, several for each address.
-    pub(super) udp: Vec<Datagrams>,
+    pub(super) udp: Vec<DatagramSocket>,
     /// Non-blocking listeners, one for each address.
     pub(super) tcp: Vec<TcpListener>,
 }
@@ -35,7 +35,7 @@ impl DnsSockets {
     pub(crate) fn bind(addresses: &[SocketAddr]) -> io::Result<Self> {
         let mut sockets = Self { udp: Vec::new(), tcp: Vec::new() };
         for address in addresses {
-            let attempts = if address.port() == 0 { ATTEMPTS } else { 1 };
+            let attempts = if address.port() == 0 { BIND_ATTEMPTS } else { 1 };
             let (udp, tcp) = (1..attempts)
                 .find_map(|_| bind(*address).ok())
                 .map_or_else(|| bind(*address), Ok)?;
@@ -48,23 +48,23 @@ impl DnsSockets {
 
 /// Binds TCP first: UDP sockets with SO_REUSEPORT would share another agent's port without an
 /// error.
-fn bind(address: SocketAddr) -> io::Result<(Vec<Datagrams>, TcpListener)> {
-    let named = |transport: &'static str| {
+fn bind(address: SocketAddr) -> io::Result<(Vec<DatagramSocket>, TcpListener)> {
+    let with_context = |transport: &'static str| {
         move |error: io::Error| {
             io::Error::new(error.kind(), format!("{transport} {address}: {error}"))
         }
     };
-    let tcp = bind::listen(address).map_err(named("TCP"))?;
+    let tcp = bind::listen(address).map_err(with_context("TCP"))?;
     let address = tcp.local_addr()?;
     let count = available_parallelism().map_or(1, usize::from);
-    let udp: io::Result<Vec<Datagrams>> = (0..count).map(|_| bind_udp(address)).collect();
-    Ok((udp.map_err(named("UDP"))?, tcp))
+    let udp: io::Result<Vec<DatagramSocket>> = (0..count).map(|_| bind_udp(address)).collect();
+    Ok((udp.map_err(with_context("UDP"))?, tcp))
 }
 
-fn bind_udp(address: SocketAddr) -> io::Result<Datagrams> {
+fn bind_udp(address: SocketAddr) -> io::Result<DatagramSocket> {
     let socket = bind::bind(address, Type::DGRAM, Protocol::UDP, |socket| {
         socket.set_reuse_port(true)?;
-        socket.set_read_timeout(Some(LOOK_UP))
+        socket.set_read_timeout(Some(SHUTDOWN_POLL_INTERVAL))
     })?;
-    Datagrams::new(socket.into())
+    DatagramSocket::new(socket.into())
 }

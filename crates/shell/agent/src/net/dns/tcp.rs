@@ -16,19 +16,19 @@ use tokio::{
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use super::{Sender, Shared, framing::framed, recursors};
+use super::{QueryOrigin, Shared, framing::framed, recursors};
 use crate::Connections;
 
 /// Maximum number of connections per listener. Further ones wait in the backlog.
 const MAX_CONNECTIONS: usize = 1_024;
 /// Maximum number of connections per client address.
-const PER_CLIENT: usize = 256;
+const MAX_CONNECTIONS_PER_CLIENT: usize = 256;
 /// Idle timeout between queries.
-const IDLE: Duration = Duration::from_secs(8);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(8);
 /// Timeout for reading a message body or writing a response.
-const MESSAGE: Duration = Duration::from_secs(2);
+const MESSAGE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Delay after an accept error.
-const PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Accepts connections until `stopping`.
 pub(super) fn serve(
@@ -38,9 +38,9 @@ pub(super) fn serve(
     stopping: &CancellationToken,
 ) -> io::Result<()> {
     let listener = TcpListener::from_std(listener)?;
-    let (shared, stop, counter) = (Arc::clone(shared), stopping.clone(), tasks.clone());
+    let (shared, stop, tracker) = (Arc::clone(shared), stopping.clone(), tasks.clone());
     tasks.spawn(async move {
-        stop.run_until_cancelled(accept(&shared, &listener, &counter, &stop)).await;
+        stop.run_until_cancelled(accept(&shared, &listener, &tracker, &stop)).await;
     });
     Ok(())
 }
@@ -51,13 +51,14 @@ async fn accept(
     tasks: &TaskTracker,
     stopping: &CancellationToken,
 ) {
-    let free = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+    let slots = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     let connections = Connections::default();
     loop {
-        let Ok(place) = Arc::clone(&free).acquire_owned().await else { return };
+        let Ok(slot) = Arc::clone(&slots).acquire_owned().await else { return };
         match listener.accept().await {
             Ok((stream, client)) => {
-                let Some(seat) = connections.take(client.ip(), PER_CLIENT) else {
+                let Some(permit) = connections.try_acquire(client.ip(), MAX_CONNECTIONS_PER_CLIENT)
+                else {
                     tracing::debug!(%client, "DNS connection dropped: per-client connection limit reached");
                     continue;
                 };
@@ -69,38 +70,38 @@ async fn accept(
                     if let Some(Err(error)) = served {
                         tracing::debug!(%error, %client, "DNS connection ended");
                     }
-                    drop((place, seat));
+                    drop((slot, permit));
                 });
             }
             Err(error) => {
                 tracing::warn!(%error, "failed to accept a DNS connection");
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(ACCEPT_BACKOFF).await;
             }
         }
     }
 }
 
 async fn connection(shared: &Shared, mut stream: TcpStream, address: IpAddr) -> io::Result<()> {
-    let sender = Sender { transport: Transport::Tcp, address };
+    let sender = QueryOrigin { transport: Transport::Tcp, address };
     stream.set_nodelay(true)?;
     loop {
-        let length = match timeout(IDLE, stream.read_u16()).await {
+        let length = match timeout(IDLE_TIMEOUT, stream.read_u16()).await {
             Ok(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(()),
             Err(_) => return Ok(()),
             Ok(length) => usize::from(length?),
         };
         let mut packet = vec![0; length];
-        timeout(MESSAGE, stream.read_exact(&mut packet)).await??;
+        timeout(MESSAGE_TIMEOUT, stream.read_exact(&mut packet)).await??;
         let reply = match shared.step(&packet, sender) {
             Step::Reply(reply) => Some(reply),
             Step::Ignore => None,
-            step => match shared.recursion() {
-                Some(_place) => recursors::complete(shared, step, &packet, sender).await,
-                None => recursors::busy(&step),
+            step => match shared.try_acquire_recursion() {
+                Some(_slot) => recursors::complete(shared, step, &packet, sender).await,
+                None => recursors::overloaded_reply(&step),
             },
         };
         // The packet was not a query: close the connection without a response.
         let Some(reply) = reply else { return Ok(()) };
-        timeout(MESSAGE, stream.write_all(&framed(&reply)?)).await??;
+        timeout(MESSAGE_TIMEOUT, stream.write_all(&framed(&reply)?)).await??;
     }
 }

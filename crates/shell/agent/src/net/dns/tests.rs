@@ -9,7 +9,7 @@ use std::{
 use config::{RecursorStrategy, Soa};
 use dns::{Data, DomainName, RecordType, codec, recurse};
 use model::{Node, NodeService, Scope, catalog::Registration};
-use product_tests::{poll::PATIENCE, ports};
+use product_tests::{poll::WAIT_TIMEOUT, ports};
 use state::{Command, Envelope, FORMAT, RequestId, Store};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -68,42 +68,47 @@ fn store() -> Arc<Store> {
 }
 
 /// A source without ACLs.
-struct Stored(Arc<Store>);
+struct StoreSource(Arc<Store>);
 
-impl<Q: StoreQuery> TryLookup<Q> for Stored {
+impl<Q: StoreQuery> TryLookup<Q> for StoreSource {
     fn try_lookup(&self, query: &Q) -> Option<Q::Rows> {
         Some(self.0.query(query))
     }
 }
 
-impl Source for Stored {
-    fn execute(&self, wanted: Execution) -> Option<Result<Executed, NoQuery>> {
-        Some(state::Reader::new(&self.0).execute(&wanted, &|_| true))
+impl Source for StoreSource {
+    fn execute(&self, execution: Execution) -> Option<Result<Executed, QueryLookupError>> {
+        Some(state::Reader::new(&self.0).execute(&execution, &|_| true))
     }
 }
 
-struct Running {
+struct TestServer {
     dns: Dns,
     address: SocketAddr,
     tasks: TaskTracker,
     stopping: CancellationToken,
 }
 
-fn start(recursors: &[SocketAddr]) -> Running {
+fn start(recursors: &[SocketAddr]) -> TestServer {
     let (tasks, stopping) = (TaskTracker::new(), CancellationToken::new());
     let sockets = DnsSockets::bind(&[LOOPBACK]).unwrap();
     let address = sockets.tcp[0].local_addr().unwrap();
-    let dns =
-        serve_answers(sockets, Box::new(Stored(store())), settings(recursors), &tasks, &stopping)
-            .unwrap();
-    Running { dns, address, tasks, stopping }
+    let dns = serve_from_source(
+        sockets,
+        Box::new(StoreSource(store())),
+        settings(recursors),
+        &tasks,
+        &stopping,
+    )
+    .unwrap();
+    TestServer { dns, address, tasks, stopping }
 }
 
-impl Running {
+impl TestServer {
     async fn stop(self) {
         self.stopping.cancel();
         self.tasks.close();
-        timeout(PATIENCE, self.tasks.wait()).await.unwrap();
+        timeout(WAIT_TIMEOUT, self.tasks.wait()).await.unwrap();
     }
 }
 
@@ -112,22 +117,28 @@ async fn replies_from_queried_address() {
     let (tasks, stopping) = (TaskTracker::new(), CancellationToken::new());
     let sockets = DnsSockets::bind(&[(Ipv4Addr::UNSPECIFIED, 0).into()]).unwrap();
     let port = sockets.tcp[0].local_addr().unwrap().port();
-    let dns = serve_answers(sockets, Box::new(Stored(store())), settings(&[]), &tasks, &stopping)
-        .unwrap();
+    let dns = serve_from_source(
+        sockets,
+        Box::new(StoreSource(store())),
+        settings(&[]),
+        &tasks,
+        &stopping,
+    )
+    .unwrap();
     let packet = question("web.service.consul", RecordType::A);
     // The client's socket is connected, so it drops replies from other addresses.
-    for asked in [Ipv4Addr::LOCALHOST, Ipv4Addr::new(127, 0, 0, 2)] {
-        assert_eq!(addresses(&udp((asked, port).into(), &packet).await), ["10.1.0.1"]);
+    for server_ip in [Ipv4Addr::LOCALHOST, Ipv4Addr::new(127, 0, 0, 2)] {
+        assert_eq!(addresses(&udp((server_ip, port).into(), &packet).await), ["10.1.0.1"]);
     }
     let v6 = UdpSocket::bind((std::net::Ipv6Addr::LOCALHOST, 0)).await;
     if let Ok(client) = v6 {
         client.connect((std::net::Ipv6Addr::LOCALHOST, port)).await.unwrap();
         client.send(&packet).await.unwrap();
         let mut buffer = vec![0; 512];
-        let length = timeout(PATIENCE, client.recv(&mut buffer)).await.unwrap().unwrap();
+        let length = timeout(WAIT_TIMEOUT, client.recv(&mut buffer)).await.unwrap().unwrap();
         assert_eq!(addresses(&buffer[..length]), ["10.1.0.1"]);
     }
-    Running { dns, address: LOOPBACK, tasks, stopping }.stop().await;
+    TestServer { dns, address: LOOPBACK, tasks, stopping }.stop().await;
 }
 
 fn question(name: &str, kind: RecordType) -> Vec<u8> {
@@ -139,7 +150,7 @@ async fn udp(server: SocketAddr, packet: &[u8]) -> Vec<u8> {
     socket.connect(server).await.unwrap();
     socket.send(packet).await.unwrap();
     let mut buffer = vec![0; 65_535];
-    let length = timeout(PATIENCE, socket.recv(&mut buffer)).await.unwrap().unwrap();
+    let length = timeout(WAIT_TIMEOUT, socket.recv(&mut buffer)).await.unwrap().unwrap();
     buffer.truncate(length);
     buffer
 }
@@ -218,7 +229,7 @@ async fn answers_by_udp_and_by_tcp() {
     assert_eq!(rcode(&tcp(&mut stream).await), 3);
     // A message that is not a query closes the connection.
     stream.write_all(&framing::framed(b"x").unwrap()).await.unwrap();
-    assert_eq!(timeout(PATIENCE, stream.read(&mut [0])).await.unwrap().unwrap(), 0);
+    assert_eq!(timeout(WAIT_TIMEOUT, stream.read(&mut [0])).await.unwrap().unwrap(), 0);
     running.stop().await;
 }
 
@@ -238,7 +249,7 @@ async fn a_reload_changes_answers() {
 
 #[tokio::test]
 async fn tries_recursors_in_order() {
-    let (_kept, silent) = silent().await;
+    let (_socket, silent) = silent().await;
     let running = start(&[recursor(2).await, silent, recursor(0).await]);
     let packet = question("example.com", RecordType::A);
     assert_eq!(addresses(&udp(running.address, &packet).await), ["192.0.2.7"]);
@@ -266,7 +277,7 @@ async fn forwards_tcp_queries_over_tcp() {
     let mut stream = TcpStream::connect(running.address).await.unwrap();
     let packet = question("example.com", RecordType::A);
     stream.write_all(&framing::framed(&packet).unwrap()).await.unwrap();
-    assert_eq!(addresses(&timeout(PATIENCE, tcp(&mut stream)).await.unwrap()), ["192.0.2.7"]);
+    assert_eq!(addresses(&timeout(WAIT_TIMEOUT, tcp(&mut stream)).await.unwrap()), ["192.0.2.7"]);
     running.stop().await;
 }
 
@@ -286,7 +297,7 @@ async fn bind_error_names_transport_and_address() {
     assert!(error.to_string().starts_with(&format!("TCP {}: ", running.address)), "{error}");
     // A port on which another program has a UDP socket is refused too, and no socket is left
     // behind.
-    let taken = SocketAddr::new(LOOPBACK.ip(), ports::one());
+    let taken = SocketAddr::new(LOOPBACK.ip(), ports::free_port());
     let other = UdpSocket::bind(taken).await.unwrap();
     let error = DnsSockets::bind(&[taken]).unwrap_err();
     assert!(error.to_string().starts_with(&format!("UDP {taken}: ")), "{error}");
@@ -297,10 +308,10 @@ async fn bind_error_names_transport_and_address() {
 
 #[tokio::test]
 async fn too_many_recursions_fail_at_once() {
-    let (_kept, silent) = silent().await;
+    let (_socket, silent) = silent().await;
     let running = start(&[silent]);
-    let places: Vec<_> = std::iter::from_fn(|| running.dns.shared.recursion()).collect();
-    assert_eq!(places.len(), MAX_RECURSIONS);
+    let slots: Vec<_> = std::iter::from_fn(|| running.dns.shared.try_acquire_recursion()).collect();
+    assert_eq!(slots.len(), MAX_RECURSIONS);
     let packet = question("example.com", RecordType::A);
     assert_eq!(rcode(&udp(running.address, &packet).await), 2);
     let mut stream = TcpStream::connect(running.address).await.unwrap();

@@ -16,19 +16,19 @@ use tokio::runtime::Handle;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
-    Sender, Shared,
-    datagrams::{Client, Datagrams},
+    QueryOrigin, Shared,
+    datagrams::{Client, DatagramSocket},
     recursors,
 };
 
 /// Size of the largest datagram, in bytes.
 const MAX_PACKET: usize = 65_535;
 /// Delay after a receive error, which may be persistent.
-const PAUSE: Duration = Duration::from_millis(100);
+const ERROR_BACKOFF: Duration = Duration::from_millis(100);
 
 struct Worker {
     shared: Arc<Shared>,
-    socket: Arc<Datagrams>,
+    socket: Arc<DatagramSocket>,
     tasks: TaskTracker,
     runtime: Handle,
     stopping: CancellationToken,
@@ -37,11 +37,11 @@ struct Worker {
 /// Starts a thread for each socket. They end after `stopping`, and `tasks` waits for them.
 pub(super) fn serve(
     shared: &Arc<Shared>,
-    sockets: Vec<Datagrams>,
+    sockets: Vec<DatagramSocket>,
     tasks: &TaskTracker,
     stopping: &CancellationToken,
 ) -> io::Result<()> {
-    let sockets: Vec<Arc<Datagrams>> = sockets.into_iter().map(Arc::new).collect();
+    let sockets: Vec<Arc<DatagramSocket>> = sockets.into_iter().map(Arc::new).collect();
     for (number, socket) in sockets.iter().enumerate() {
         let worker = Worker {
             shared: Arc::clone(shared),
@@ -51,10 +51,10 @@ pub(super) fn serve(
             // A token per thread avoids contention when polling for cancellation.
             stopping: stopping.child_token(),
         };
-        let counted = tasks.token();
+        let task_token = tasks.token();
         thread::Builder::new().name(format!("dns-udp-{number}")).spawn(move || {
             worker.run();
-            drop(counted);
+            drop(task_token);
         })?;
     }
     let stopping = stopping.clone();
@@ -87,7 +87,7 @@ impl Worker {
                 Err(error) => {
                     tracing::warn!(%error, "failed to receive DNS questions");
                     // Blocking is fine here: the thread serves only this socket.
-                    thread::park_timeout(PAUSE);
+                    thread::park_timeout(ERROR_BACKOFF);
                 }
             }
         }
@@ -108,8 +108,8 @@ impl Worker {
     }
 
     fn recurse(&self, step: Step, packet: Vec<u8>, client: Client) {
-        let Some(place) = self.shared.recursion() else {
-            if let Some(reply) = recursors::busy(&step) {
+        let Some(slot) = self.shared.try_acquire_recursion() else {
+            if let Some(reply) = recursors::overloaded_reply(&step) {
                 send(&self.socket, &reply, &client);
             }
             return;
@@ -121,17 +121,17 @@ impl Worker {
             if let Some(Some(reply)) = stopping.run_until_cancelled(reply).await {
                 send(&socket, &reply, &client);
             }
-            drop(place);
+            drop(slot);
         };
         self.tasks.spawn_on(task, &self.runtime);
     }
 }
 
-const fn sender(client: &Client) -> Sender {
-    Sender { transport: Transport::Udp, address: client.address.ip() }
+const fn sender(client: &Client) -> QueryOrigin {
+    QueryOrigin { transport: Transport::Udp, address: client.address.ip() }
 }
 
-fn send(socket: &Datagrams, reply: &[u8], client: &Client) {
+fn send(socket: &DatagramSocket, reply: &[u8], client: &Client) {
     if let Err(error) = socket.send(reply, client) {
         tracing::debug!(%error, %client, "failed to send a DNS answer");
     }

@@ -9,9 +9,9 @@ use crate::environment::Environment;
 use crate::report::Console;
 
 fn environment(variables: &[(&str, &str)]) -> Environment {
-    let own = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
+    let to_owned = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
     Environment {
-        variables: variables.iter().map(own).collect(),
+        variables: variables.iter().map(to_owned).collect(),
         stdin: Box::new(empty()),
         console: Console::new(Box::new(std::io::sink()), Box::new(std::io::sink())),
         directory: PathBuf::new(),
@@ -127,7 +127,7 @@ fn rejects_invalid_token_without_leaking_it() {
 fn tenancy_and_datacenter_become_default_params() {
     let flags = ClientFlags { datacenter: some("dc2"), partition: some("p"), ..Default::default() };
     let variables = [("CONSUL_NAMESPACE", "n"), ("CONSUL_PARTITION", "other")];
-    let defaults = resolve(&flags, &variables).ok().unwrap().defaults;
+    let defaults = resolve(&flags, &variables).ok().unwrap().default_params;
     let pairs: Vec<_> = defaults.iter().map(|(name, value)| (*name, value.as_str())).collect();
     assert_eq!(pairs, [("dc", "dc2"), ("ns", "n"), ("partition", "p")]);
 }
@@ -153,12 +153,12 @@ fn tls_flags_override_env_vars() {
 
 #[test]
 fn strips_port_from_tls_server_name() {
-    for (typed, name) in [
+    for (input, name) in [
         ("localhost:8501", "localhost"),
         ("server.dc1.consul", "server.dc1.consul"),
         ("[::1]:8501", "::1"),
         ("::1", "::1"),
     ] {
-        assert_eq!(super::without_port(typed), name);
+        assert_eq!(super::without_port(input), name);
     }
 }

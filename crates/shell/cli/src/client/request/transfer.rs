@@ -6,9 +6,9 @@ use hyper::{body::Incoming, client::conn::http1::SendRequest};
 
 use super::Request;
 use crate::client::{
-    error::{ClientError, broken},
+    error::{ClientError, transport_reason},
     response::Response,
-    upload::{Outgoing, Upload},
+    upload::{RequestBody, Upload},
 };
 
 /// A 200 response whose body is still arriving.
@@ -16,9 +16,9 @@ pub(crate) struct Download {
     /// Status and headers, with an empty body.
     pub(crate) head: Response,
     body: Incoming,
-    describe: Box<dyn Fn(String) -> ClientError>,
+    error_mapper: Box<dyn Fn(String) -> ClientError>,
     /// Holds the connection open.
-    _sender: SendRequest<Outgoing>,
+    _sender: SendRequest<RequestBody>,
 }
 
 impl Request<'_> {
@@ -30,14 +30,14 @@ impl Request<'_> {
 
     /// Sends the request and streams the response body. Fails unless the status is 200.
     pub(crate) async fn download(self) -> Result<Download, ClientError> {
-        let describe = self.describe();
+        let error_mapper = self.error_mapper();
         let (response, sender) = self.exchange().await?;
         if response.status().as_u16() != 200 {
-            return Err(Response::read(response).await.map_err(describe)?.unexpected());
+            return Err(Response::read(response).await.map_err(error_mapper)?.status_error());
         }
         let (parts, body) = response.into_parts();
         let head = Response::without_body(parts);
-        Ok(Download { head, body, describe: Box::new(describe), _sender: sender })
+        Ok(Download { head, body, error_mapper: Box::new(error_mapper), _sender: sender })
     }
 }
 
@@ -45,7 +45,7 @@ impl Download {
     /// Returns the next chunk, or `None` at the end of the body.
     pub(crate) async fn next_chunk(&mut self) -> Result<Option<Bytes>, ClientError> {
         let frame = self.body.frame().await.transpose();
-        let frame = frame.map_err(|error| (self.describe)(broken(&error)))?;
+        let frame = frame.map_err(|error| (self.error_mapper)(transport_reason(&error)))?;
         // Trailers have no data.
         Ok(frame.map(|frame| frame.into_data().unwrap_or_default()))
     }

@@ -3,30 +3,30 @@
 use serde_json::{Value, json};
 use syntax::duration::GoDuration;
 
-use super::fields::{Lines, text};
+use super::fields::{FieldWriter, text};
 use super::json::AUTH_METHOD as KIND;
-use super::read::headed;
-use super::style::Style;
-use crate::client::flags::{ClientFlags, Groups};
+use super::read::entry_with_heading;
+use super::style::OutputFlags;
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::client::{Client, ClientError};
 use crate::environment::Environment;
 use crate::goflag::FlagSet;
-use crate::help::Page;
+use crate::help::HelpPage;
 use crate::input;
 use crate::output::go_json::{self, Layout};
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Call, Verb};
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, Subcommand};
 
 /// Formats an auth method as text.
 pub(super) fn method(method: &Value, meta: bool) -> String {
-    let mut lines = Lines::new("", 15);
+    let mut lines = FieldWriter::new("", 15);
     lines.field("Name", text(method, "Name"));
     lines.field("Type", text(method, "Type"));
-    lines.place(method);
-    lines.field_if_any("DisplayName", text(method, "DisplayName"));
+    lines.tenancy(method);
+    lines.field_if_set("DisplayName", text(method, "DisplayName"));
     lines.field("Description", text(method, "Description"));
-    lines.field_if_any("MaxTokenTTL", text(method, "MaxTokenTTL"));
-    lines.field_if_any("TokenLocality", text(method, "TokenLocality"));
+    lines.field_if_set("MaxTokenTTL", text(method, "MaxTokenTTL"));
+    lines.field_if_set("TokenLocality", text(method, "TokenLocality"));
     // The label is wider than the column.
     match text(method, "TokenNameFormat") {
         "" => {}
@@ -40,11 +40,11 @@ pub(super) fn method(method: &Value, meta: bool) -> String {
 }
 
 /// Formats an auth method as a list entry.
-pub(super) fn entry(method: &Value, meta: bool) -> String {
-    headed(text(method, "Name"), |lines| {
+pub(super) fn format_list_entry(method: &Value, meta: bool) -> String {
+    entry_with_heading(text(method, "Name"), |lines| {
         lines.field("Type", text(method, "Type"));
-        lines.place(method);
-        lines.field_if_any("DisplayName", text(method, "DisplayName"));
+        lines.tenancy(method);
+        lines.field_if_set("DisplayName", text(method, "DisplayName"));
         lines.field("Description", text(method, "Description"));
         if meta {
             lines.meta(method);
@@ -60,7 +60,7 @@ pub(super) async fn find(client: &Client, name: &str) -> Result<Option<Value>, C
 
 /// Flags shared by `create` and `update`.
 #[derive(Default)]
-struct Details {
+struct AuthMethodFlags {
     name: String,
     display_name: String,
     description: String,
@@ -73,7 +73,7 @@ struct Details {
     jwt: String,
 }
 
-impl Details {
+impl AuthMethodFlags {
     fn bind<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         set.string(&mut self.name, "name", "(Required) Name of the auth method.");
         set.string(&mut self.display_name, "display-name", "Human-readable name, shown in the UI.");
@@ -100,7 +100,7 @@ impl Details {
     }
 
     /// Copies the flags that are set into `body`.
-    fn fill(&self, body: &mut Value, environment: &mut Environment) -> Result<(), Failure> {
+    fn apply_to(&self, body: &mut Value, environment: &mut Environment) -> Result<(), Failure> {
         for (field, value) in [
             ("DisplayName", &self.display_name),
             ("Description", &self.description),
@@ -120,13 +120,13 @@ impl Details {
                 let text = "Cannot use command line arguments with '-config' flags";
                 return Err(Failure::new(text));
             }
-            let read = input::text(input::word(environment, &self.config));
-            let read = read.doing("Error loading configuration file")?;
+            let config = input::text(input::data_arg(environment, &self.config));
+            let config = config.context("Error loading configuration file")?;
             body["Config"] =
-                serde_json::from_str(&read).doing("Error parsing JSON configuration file")?;
+                serde_json::from_str(&config).context("Error parsing JSON configuration file")?;
         }
-        let ca = input::text(input::word(environment, &self.ca));
-        let ca = ca.doing("Invalid '-kubernetes-ca-cert' value")?;
+        let ca = input::text(input::data_arg(environment, &self.ca));
+        let ca = ca.context("Invalid '-kubernetes-ca-cert' value")?;
         for (field, value) in
             [("Host", &self.host), ("CACert", &ca), ("ServiceAccountJWT", &self.jwt)]
         {
@@ -141,13 +141,13 @@ impl Details {
 #[derive(Default)]
 pub(crate) struct AuthMethodCreate {
     http: ClientFlags,
-    style: Style,
+    style: OutputFlags,
     kind: String,
-    details: Details,
+    details: AuthMethodFlags,
 }
 
-impl Verb for AuthMethodCreate {
-    const PAGE: Page = Page {
+impl Subcommand for AuthMethodCreate {
+    const PAGE: HelpPage = HelpPage {
         path: "acl auth-method create",
         synopsis: "Create an auth method",
         usage: &["-name <name> -type <type> [options]"],
@@ -160,7 +160,7 @@ impl Verb for AuthMethodCreate {
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CSM);
+        self.http.bind(set, FlagGroups::SERVER_TENANCY);
         self.style.bind(set);
         set.string(
             &mut self.kind,
@@ -170,7 +170,7 @@ impl Verb for AuthMethodCreate {
         self.details.bind(set);
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         for (value, flag) in [(&self.kind, "type"), (&self.details.name, "name")] {
             if value.is_empty() {
                 return Err(Failure::new(format!("Missing required '-{flag}' flag")));
@@ -178,25 +178,25 @@ impl Verb for AuthMethodCreate {
         }
         let client = call.client(&self.http)?;
         let mut body = json!({"Name": self.details.name, "Type": self.kind});
-        self.details.fill(&mut body, call.environment)?;
-        let creating = "Failed to create new auth method";
-        let answer = client.put("/v1/acl/auth-method").json(&body).send_ok().await;
-        let answer = answer.doing(creating)?;
-        let report = self.style.print(&answer.value().doing(creating)?, KIND, method)?;
-        Ok(report.warnings(answer.warnings()))
+        self.details.apply_to(&mut body, call.environment)?;
+        let context = "Failed to create new auth method";
+        let response = client.put("/v1/acl/auth-method").json(&body).send_ok().await;
+        let response = response.context(context)?;
+        let report = self.style.print(&response.value().context(context)?, KIND, method)?;
+        Ok(report.warnings(response.warnings()))
     }
 }
 
 #[derive(Default)]
 pub(crate) struct AuthMethodUpdate {
     http: ClientFlags,
-    style: Style,
-    details: Details,
+    style: OutputFlags,
+    details: AuthMethodFlags,
     no_merge: bool,
 }
 
-impl Verb for AuthMethodUpdate {
-    const PAGE: Page = Page {
+impl Subcommand for AuthMethodUpdate {
+    const PAGE: HelpPage = HelpPage {
         path: "acl auth-method update",
         synopsis: "Update an auth method",
         usage: &["-name <name> [options]"],
@@ -205,7 +205,7 @@ impl Verb for AuthMethodUpdate {
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CSM);
+        self.http.bind(set, FlagGroups::SERVER_TENANCY);
         self.style.bind(set);
         self.details.bind(set);
         set.switch(
@@ -216,25 +216,25 @@ impl Verb for AuthMethodUpdate {
         );
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let name = &self.details.name;
         if name.is_empty() {
             let text = "Cannot update an auth method without specifying the -name parameter";
             return Err(Failure::new(text));
         }
         let client = call.client(&self.http)?;
-        let stored = find(&client, name).await;
-        let stored = stored.doing("Error when retrieving current auth method")?;
-        let absent = || Failure::new(format!("Auth method not found with name {name:?}"));
-        let mut body = stored.ok_or_else(absent)?;
+        let current = find(&client, name).await;
+        let current = current.context("Error when retrieving current auth method")?;
+        let not_found = || Failure::new(format!("Auth method not found with name {name:?}"));
+        let mut body = current.ok_or_else(not_found)?;
         if self.no_merge {
             body = json!({"Name": body["Name"], "Type": body["Type"]});
         }
-        self.details.fill(&mut body, call.environment)?;
+        self.details.apply_to(&mut body, call.environment)?;
         let path = format!("/v1/acl/auth-method/{name}");
-        let updating = format!("Error updating auth method {name:?}");
-        let answer = client.put(&path).json(&body).send_ok().await.doing(&updating)?;
-        let report = self.style.print(&answer.value().doing(&updating)?, KIND, method)?;
-        Ok(report.warnings(answer.warnings()))
+        let context = format!("Error updating auth method {name:?}");
+        let response = client.put(&path).json(&body).send_ok().await.context(&context)?;
+        let report = self.style.print(&response.value().context(&context)?, KIND, method)?;
+        Ok(report.warnings(response.warnings()))
     }
 }

@@ -5,36 +5,36 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 use syntax::decoder::is_spelling_of;
 
-use super::fields::{Lines, text};
+use super::fields::{FieldWriter, text};
 use super::json::BINDING_RULE as KIND;
 use super::lookup::RULE;
-use super::read::headed;
-use super::style::Style;
+use super::read::entry_with_heading;
+use super::style::OutputFlags;
 use crate::client::Client;
-use crate::client::flags::{ClientFlags, Groups};
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
-use crate::help::Page;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Call, Verb};
+use crate::help::HelpPage;
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, Subcommand};
 
 /// The only bind type that accepts variables.
-const TEMPLATE: &str = "templated-policy";
+const TEMPLATED_POLICY_BIND_TYPE: &str = "templated-policy";
 
 /// Formats a binding rule as text.
 pub(super) fn rule(rule: &Value, meta: bool) -> String {
-    let mut lines = Lines::new("", 14);
+    let mut lines = FieldWriter::new("", 14);
     lines.field("ID", text(rule, "ID"));
     details(&mut lines, rule, meta);
     lines.finish()
 }
 
 /// Formats a binding rule as a list entry.
-pub(super) fn entry(rule: &Value, meta: bool) -> String {
-    headed(text(rule, "ID"), |lines| details(lines, rule, meta))
+pub(super) fn format_list_entry(rule: &Value, meta: bool) -> String {
+    entry_with_heading(text(rule, "ID"), |lines| details(lines, rule, meta))
 }
 
-fn details(lines: &mut Lines, rule: &Value, meta: bool) {
-    lines.place(rule);
+fn details(lines: &mut FieldWriter, rule: &Value, meta: bool) {
+    lines.tenancy(rule);
     for field in ["AuthMethod", "Description", "BindType", "BindName"] {
         lines.field(field, text(rule, field));
     }
@@ -50,17 +50,17 @@ fn details(lines: &mut Lines, rule: &Value, meta: bool) {
 }
 
 /// Fetches a binding rule by ID or unique ID prefix.
-pub(super) async fn find(client: &Client, begin: &str) -> Result<Value, Failure> {
-    let id = RULE.id(client, begin).await.doing("Error determining binding rule ID")?;
-    let found = client.get(&format!("{}/{id}", RULE.one)).find().await;
+pub(super) async fn find(client: &Client, id_prefix: &str) -> Result<Value, Failure> {
+    let id = RULE.id(client, id_prefix).await.context("Error determining binding rule ID")?;
+    let found = client.get(&format!("{}/{id}", RULE.item_path)).find().await;
     let found = found.and_then(|found| found.map(|found| found.value()).transpose());
-    let found = found.doing(&format!("Error reading binding rule {id:?}"))?;
+    let found = found.context(&format!("Error reading binding rule {id:?}"))?;
     found.ok_or_else(|| Failure::new(format!("Binding rule not found with ID {id:?}")))
 }
 
 /// Flags shared by `create` and `update`.
 #[derive(Default)]
-struct Details {
+struct BindingRuleFlags {
     description: String,
     selector: Option<String>,
     kind: Option<String>,
@@ -68,7 +68,7 @@ struct Details {
     variables: BTreeMap<String, String>,
 }
 
-impl Details {
+impl BindingRuleFlags {
     fn bind<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         set.string(&mut self.description, "description", "Description of the binding rule.");
         let doc = "Filter expression that the authenticated identity must match, such as \
@@ -85,7 +85,7 @@ impl Details {
     }
 
     /// Copies the flags that are set into `body`.
-    fn fill(&self, body: &mut Value) -> Result<(), Failure> {
+    fn apply_to(&self, body: &mut Value) -> Result<(), Failure> {
         for (field, value) in [("Description", &self.description), ("BindName", &self.name)] {
             if !value.is_empty() {
                 body[field] = json!(value);
@@ -96,7 +96,7 @@ impl Details {
                 body[field] = json!(value);
             }
         }
-        let is_template = body["BindType"] == TEMPLATE;
+        let is_template = body["BindType"] == TEMPLATED_POLICY_BIND_TYPE;
         if !self.variables.is_empty() {
             if !is_template {
                 let text = "Cannot specify -bind-vars when -bind-type is not templated-policy";
@@ -116,13 +116,13 @@ impl Details {
 #[derive(Default)]
 pub(crate) struct BindingRuleCreate {
     http: ClientFlags,
-    style: Style,
+    style: OutputFlags,
     method: String,
-    details: Details,
+    details: BindingRuleFlags,
 }
 
-impl Verb for BindingRuleCreate {
-    const PAGE: Page = Page {
+impl Subcommand for BindingRuleCreate {
+    const PAGE: HelpPage = HelpPage {
         path: "acl binding-rule create",
         synopsis: "Create a binding rule",
         usage: &["-method <auth method> -bind-name <name> [options]"],
@@ -135,7 +135,7 @@ impl Verb for BindingRuleCreate {
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CSM);
+        self.http.bind(set, FlagGroups::SERVER_TENANCY);
         self.style.bind(set);
         set.string(
             &mut self.method,
@@ -145,31 +145,31 @@ impl Verb for BindingRuleCreate {
         self.details.bind(set);
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         for (value, flag) in [(&self.method, "method"), (&self.details.name, "bind-name")] {
             if value.is_empty() {
                 return Err(Failure::new(format!("Missing required '-{flag}' flag")));
             }
         }
         let mut body = json!({"AuthMethod": self.method, "BindType": "service"});
-        self.details.fill(&mut body)?;
+        self.details.apply_to(&mut body)?;
         let client = call.client(&self.http)?;
-        let created = client.put(RULE.one).json(&body).fetch::<Value>().await;
-        self.style.print(&created.doing("Failed to create new binding rule")?, KIND, rule)
+        let created = client.put(RULE.item_path).json(&body).fetch::<Value>().await;
+        self.style.print(&created.context("Failed to create new binding rule")?, KIND, rule)
     }
 }
 
 #[derive(Default)]
 pub(crate) struct BindingRuleUpdate {
     http: ClientFlags,
-    style: Style,
+    style: OutputFlags,
     id: String,
-    details: Details,
+    details: BindingRuleFlags,
     no_merge: bool,
 }
 
-impl Verb for BindingRuleUpdate {
-    const PAGE: Page = Page {
+impl Subcommand for BindingRuleUpdate {
+    const PAGE: HelpPage = HelpPage {
         path: "acl binding-rule update",
         synopsis: "Update a binding rule",
         usage: &["-id <id> [options]"],
@@ -178,7 +178,7 @@ impl Verb for BindingRuleUpdate {
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CSM);
+        self.http.bind(set, FlagGroups::SERVER_TENANCY);
         self.style.bind(set);
         set.string(
             &mut self.id,
@@ -194,7 +194,7 @@ impl Verb for BindingRuleUpdate {
         );
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         if self.id.is_empty() {
             let text = "Cannot update a binding rule without specifying the -id parameter";
             return Err(Failure::new(text));
@@ -208,9 +208,10 @@ impl Verb for BindingRuleUpdate {
             }
             body = json!({"ID": id, "AuthMethod": body["AuthMethod"], "BindType": "service"});
         }
-        self.details.fill(&mut body)?;
-        let updated = client.put(&format!("{}/{id}", RULE.one)).json(&body).fetch::<Value>().await;
-        let updated = updated.doing(&format!("Error updating binding rule {id:?}"))?;
+        self.details.apply_to(&mut body)?;
+        let updated =
+            client.put(&format!("{}/{id}", RULE.item_path)).json(&body).fetch::<Value>().await;
+        let updated = updated.context(&format!("Error updating binding rule {id:?}"))?;
         self.style.print(&updated, KIND, rule)
     }
 }

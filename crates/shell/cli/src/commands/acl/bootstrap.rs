@@ -3,23 +3,23 @@
 use serde_json::{Value, json};
 
 use super::json::TOKEN as KIND;
-use super::style::Style;
+use super::style::OutputFlags;
 use super::token_text::token;
-use crate::client::flags::{ClientFlags, Groups};
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
-use crate::help::Page;
+use crate::help::HelpPage;
 use crate::input;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Arguments, Call, Verb};
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 
 #[derive(Default)]
 pub(crate) struct Bootstrap {
     http: ClientFlags,
-    style: Style,
+    style: OutputFlags,
 }
 
-impl Verb for Bootstrap {
-    const PAGE: Page = Page {
+impl Subcommand for Bootstrap {
+    const PAGE: HelpPage = HelpPage {
         path: "acl bootstrap",
         synopsis: "Bootstrap ACLs and create the initial management token",
         usage: &["[options] [<secret file>]"],
@@ -32,19 +32,19 @@ impl Verb for Bootstrap {
              this command again.",
         ],
     };
-    const ARGUMENTS: Arguments = Arguments::Taken;
+    const ARGUMENTS: PositionalArgs = PositionalArgs::Accepted;
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CS);
+        self.http.bind(set, FlagGroups::SERVER);
         self.style.bind_format(set);
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let secret = match &call.args[..] {
             [] => String::new(),
             [path] => {
-                let read = input::text(input::path(call.environment, path));
-                read.doing("Error reading provided token")?.trim().to_owned()
+                let contents = input::text(input::path(call.environment, path));
+                contents.context("Error reading provided token")?.trim().to_owned()
             }
             _ => return Err(Failure::new("This command takes up to one argument")),
         };
@@ -53,7 +53,7 @@ impl Verb for Bootstrap {
         if !secret.is_empty() {
             request = request.json(&json!({"BootstrapSecret": secret}));
         }
-        let first = request.fetch::<Value>().await.doing("Failed ACL bootstrapping")?;
-        self.style.print(&first, KIND, token)
+        let initial_token = request.fetch::<Value>().await.context("Failed ACL bootstrapping")?;
+        self.style.print(&initial_token, KIND, token)
     }
 }

@@ -1,17 +1,17 @@
 //! The `delete` subcommands for policies, roles, tokens, auth methods and binding rules.
 
 use super::lookup::{POLICY, ROLE, RULE, TOKEN};
-use crate::client::flags::{ClientFlags, Groups};
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
-use crate::help::Page;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Call, Verb};
+use crate::help::HelpPage;
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, Subcommand};
 
-const NEEDS: &str = "Must specify either the -id or -name parameters";
+const MISSING_ID_OR_NAME: &str = "Must specify either the -id or -name parameters";
 
 /// Defines a subcommand that deletes the object selected by `-id` or `-name`.
 macro_rules! delete_named {
-    ($verb:ident, $noun:expr, $word:literal, $label:literal) => {
+    ($verb:ident, $kind:expr, $word:literal, $label:literal) => {
         #[derive(Default)]
         pub(crate) struct $verb {
             http: ClientFlags,
@@ -19,8 +19,8 @@ macro_rules! delete_named {
             name: String,
         }
 
-        impl Verb for $verb {
-            const PAGE: Page = Page {
+        impl Subcommand for $verb {
+            const PAGE: HelpPage = HelpPage {
                 path: concat!("acl ", $word, " delete"),
                 synopsis: concat!("Delete a ", $word),
                 usage: &["-name <name>", "-id <id>"],
@@ -33,20 +33,20 @@ macro_rules! delete_named {
             };
 
             fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-                self.http.bind(set, Groups::CSM);
+                self.http.bind(set, FlagGroups::SERVER_TENANCY);
                 set.string(&mut self.id, "id", "ID to delete, or a unique prefix of it.");
                 set.string(&mut self.name, "name", "Name to delete, as an alternative to -id.");
             }
 
-            async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+            async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
                 if self.id.is_empty() && self.name.is_empty() {
-                    return Err(Failure::new(NEEDS));
+                    return Err(Failure::new(MISSING_ID_OR_NAME));
                 }
                 let client = call.client(&self.http)?;
-                let id = $noun.meant(&client, &self.id, &self.name).await;
-                let id = id.doing(concat!("Error determining ", $word, " ID"))?;
-                let deleted = client.delete(&format!("{}/{id}", $noun.one)).send_ok().await;
-                deleted.doing(&format!("Error deleting {} {id:?}", $word))?;
+                let id = $kind.resolve_id_or_name(&client, &self.id, &self.name).await;
+                let id = id.context(concat!("Error determining ", $word, " ID"))?;
+                let deleted = client.delete(&format!("{}/{id}", $kind.item_path)).send_ok().await;
+                deleted.context(&format!("Error deleting {} {id:?}", $word))?;
                 Ok(Report::text(format!("{} {id:?} deleted successfully", $label)))
             }
         }
@@ -60,11 +60,11 @@ delete_named!(RoleDelete, ROLE, "role", "Role");
 pub(crate) struct TokenDelete {
     http: ClientFlags,
     accessor: String,
-    old_id: String,
+    legacy_id: String,
 }
 
-impl Verb for TokenDelete {
-    const PAGE: Page = Page {
+impl Subcommand for TokenDelete {
+    const PAGE: HelpPage = HelpPage {
         path: "acl token delete",
         synopsis: "Delete a token",
         usage: &["-accessor-id <accessor>"],
@@ -72,24 +72,24 @@ impl Verb for TokenDelete {
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CSM);
+        self.http.bind(set, FlagGroups::SERVER_TENANCY);
         set.string(
             &mut self.accessor,
             "accessor-id",
             "Accessor ID of the token, or a unique prefix of it.",
         );
-        set.string(&mut self.old_id, "id", "Deprecated alias for -accessor-id.");
+        set.string(&mut self.legacy_id, "id", "Deprecated alias for -accessor-id.");
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
-        let accessor = if self.accessor.is_empty() { &self.old_id } else { &self.accessor };
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
+        let accessor = if self.accessor.is_empty() { &self.legacy_id } else { &self.accessor };
         if accessor.is_empty() {
             return Err(Failure::new("Must specify the -accessor-id parameter"));
         }
         let client = call.client(&self.http)?;
-        let id = TOKEN.id(&client, accessor).await.doing("Error determining token ID")?;
-        let deleted = client.delete(&format!("{}/{id}", TOKEN.one)).send_ok().await;
-        deleted.doing(&format!("Error deleting token {id:?}"))?;
+        let id = TOKEN.id(&client, accessor).await.context("Error determining token ID")?;
+        let deleted = client.delete(&format!("{}/{id}", TOKEN.item_path)).send_ok().await;
+        deleted.context(&format!("Error deleting token {id:?}"))?;
         Ok(Report::text(format!("Token {id:?} deleted successfully")))
     }
 }
@@ -100,8 +100,8 @@ pub(crate) struct AuthMethodDelete {
     name: String,
 }
 
-impl Verb for AuthMethodDelete {
-    const PAGE: Page = Page {
+impl Subcommand for AuthMethodDelete {
+    const PAGE: HelpPage = HelpPage {
         path: "acl auth-method delete",
         synopsis: "Delete an auth method and its tokens",
         usage: &["-name <name>"],
@@ -109,18 +109,18 @@ impl Verb for AuthMethodDelete {
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CSM);
+        self.http.bind(set, FlagGroups::SERVER_TENANCY);
         set.string(&mut self.name, "name", "(Required) Name of the auth method.");
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let name = &self.name;
         if name.is_empty() {
             return Err(Failure::new("Must specify the -name parameter"));
         }
         let client = call.client(&self.http)?;
         let deleted = client.delete(&format!("/v1/acl/auth-method/{name}")).send_ok().await;
-        deleted.doing(&format!("Error deleting auth method {name:?}"))?;
+        deleted.context(&format!("Error deleting auth method {name:?}"))?;
         Ok(Report::text(format!("Auth method {name:?} deleted successfully")))
     }
 }
@@ -131,8 +131,8 @@ pub(crate) struct BindingRuleDelete {
     id: String,
 }
 
-impl Verb for BindingRuleDelete {
-    const PAGE: Page = Page {
+impl Subcommand for BindingRuleDelete {
+    const PAGE: HelpPage = HelpPage {
         path: "acl binding-rule delete",
         synopsis: "Delete a binding rule",
         usage: &["-id <id>"],
@@ -140,7 +140,7 @@ impl Verb for BindingRuleDelete {
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CSM);
+        self.http.bind(set, FlagGroups::SERVER_TENANCY);
         set.string(
             &mut self.id,
             "id",
@@ -148,14 +148,14 @@ impl Verb for BindingRuleDelete {
         );
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         if self.id.is_empty() {
             return Err(Failure::new("Must specify the -id parameter"));
         }
         let client = call.client(&self.http)?;
-        let id = RULE.id(&client, &self.id).await.doing("Error determining binding rule ID")?;
-        let deleted = client.delete(&format!("{}/{id}", RULE.one)).send_ok().await;
-        deleted.doing(&format!("Error deleting binding rule {id:?}"))?;
+        let id = RULE.id(&client, &self.id).await.context("Error determining binding rule ID")?;
+        let deleted = client.delete(&format!("{}/{id}", RULE.item_path)).send_ok().await;
+        deleted.context(&format!("Error deleting binding rule {id:?}"))?;
         Ok(Report::text(format!("Binding rule {id:?} deleted successfully")))
     }
 }

@@ -7,16 +7,16 @@ use syntax::gotime::GoTime;
 use crate::output::terminal;
 
 /// Builder for the text output of one object.
-pub(super) struct Lines {
+pub(super) struct FieldWriter {
     text: String,
     indent: &'static str,
     /// Width of the label column, in characters.
-    column: usize,
+    label_width: usize,
 }
 
-impl Lines {
-    pub(super) const fn new(indent: &'static str, column: usize) -> Self {
-        Self { text: String::new(), indent, column }
+impl FieldWriter {
+    pub(super) const fn new(indent: &'static str, label_width: usize) -> Self {
+        Self { text: String::new(), indent, label_width }
     }
 
     /// Appends an unlabeled line.
@@ -29,20 +29,20 @@ impl Lines {
     /// Appends a `Label:  value` line.
     pub(super) fn field(&mut self, label: &str, value: &str) {
         let label = format!("{label}:");
-        self.line(&format!("{label:<width$}{value}", width = self.column));
+        self.line(&format!("{label:<width$}{value}", width = self.label_width));
     }
 
     /// Appends a field unless its value is empty.
-    pub(super) fn field_if_any(&mut self, label: &str, value: &str) {
+    pub(super) fn field_if_set(&mut self, label: &str, value: &str) {
         if !value.is_empty() {
             self.field(label, value);
         }
     }
 
     /// Appends the partition and namespace, if present.
-    pub(super) fn place(&mut self, value: &Value) {
-        self.field_if_any("Partition", text(value, "Partition"));
-        self.field_if_any("Namespace", text(value, "Namespace"));
+    pub(super) fn tenancy(&mut self, value: &Value) {
+        self.field_if_set("Partition", text(value, "Partition"));
+        self.field_if_set("Namespace", text(value, "Namespace"));
     }
 
     /// Appends the hash, if present, and the Raft indexes.
@@ -67,7 +67,7 @@ impl Lines {
             vec![format!(
                 "{} (Datacenters: {})",
                 text(identity, "ServiceName"),
-                everywhere(identity)
+                datacenters_or_all(identity)
             )]
         });
         self.block("Node Identities:", &value["NodeIdentities"], |identity| {
@@ -79,11 +79,11 @@ impl Lines {
         });
         self.block("Templated Policies:", &value["TemplatedPolicies"], |policy| {
             let mut lines = vec![text(policy, "TemplateName").to_owned()];
-            let name = variable(policy);
+            let name = template_name_variable(policy);
             if !name.is_empty() {
                 lines.push(format!("   Name: {name}"));
             }
-            lines.push(format!("   Datacenters: {}", everywhere(policy)));
+            lines.push(format!("   Datacenters: {}", datacenters_or_all(policy)));
             lines
         });
     }
@@ -109,7 +109,7 @@ pub(super) fn text<'v>(value: &'v Value, field: &str) -> &'v str {
 }
 
 /// Returns the `name` variable of a templated policy.
-pub(super) fn variable(policy: &Value) -> &str {
+pub(super) fn template_name_variable(policy: &Value) -> &str {
     text(&policy["TemplateVariables"], "name")
 }
 
@@ -120,11 +120,11 @@ pub(super) fn datacenters(value: &Value) -> String {
 }
 
 /// Like [`datacenters`], but returns `all` for an empty list.
-pub(super) fn everywhere(value: &Value) -> String {
+pub(super) fn datacenters_or_all(value: &Value) -> String {
     Some(datacenters(value)).filter(|names| !names.is_empty()).unwrap_or_else(|| "all".to_owned())
 }
 
 /// Formats a timestamp as Go does. Unparsable input is returned unchanged.
-pub(super) fn time(text: &str) -> String {
-    text.parse::<GoTime>().map_or_else(|_| text.to_owned(), |time| time.to_string())
+pub(super) fn format_time(text: &str) -> String {
+    text.parse::<GoTime>().map_or_else(|_| text.to_owned(), |format_time| format_time.to_string())
 }

@@ -2,12 +2,12 @@
 
 use serde_json::{Value, json};
 
-use super::lookup::{Noun, POLICY};
+use super::lookup::{ObjectKind, POLICY};
 use super::templates;
 use crate::client::Client;
 use crate::environment::Environment;
 use crate::goflag::FlagSet;
-use crate::report::{Doing, Failure};
+use crate::report::{Failure, ResultExt};
 
 /// Unparsed policy link and identity flags.
 #[derive(Default)]
@@ -26,22 +26,24 @@ pub(super) struct TemplateFlags {
     pub(super) file: String,
 }
 
-const POLICY_ID: &str = "ID of a policy to link, or a unique prefix of it. Can be repeated.";
-const POLICY_NAME: &str = "Name of a policy to link. Can be repeated.";
-const SERVICE: &str = "Service identity to attach, as NAME or NAME:DATACENTER,… Can be repeated.";
-const NODE: &str = "Node identity to attach, as NAME:DATACENTER. Can be repeated.";
-const VARIABLE: &str = "Variable for the templated policy, as NAME:VALUE.";
-pub(super) const TEMPLATE: &str =
+const POLICY_ID_HELP: &str = "ID of a policy to link, or a unique prefix of it. Can be repeated.";
+const POLICY_NAME_HELP: &str = "Name of a policy to link. Can be repeated.";
+const SERVICE_IDENTITY_HELP: &str =
+    "Service identity to attach, as NAME or NAME:DATACENTER,… Can be repeated.";
+const NODE_IDENTITY_HELP: &str = "Node identity to attach, as NAME:DATACENTER. Can be repeated.";
+const VAR_HELP: &str = "Variable for the templated policy, as NAME:VALUE.";
+pub(super) const TEMPLATE_HELP: &str =
     "Name of a templated policy to attach. Set its variables with -var.";
-pub(super) const TEMPLATE_FILE: &str = "Path to a file of templated policies and their variables.";
+pub(super) const TEMPLATE_FILE_HELP: &str =
+    "Path to a file of templated policies and their variables.";
 
 impl GrantFlags {
     pub(super) fn bind<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        set.list(&mut self.policy_ids, "policy-id", POLICY_ID);
-        set.list(&mut self.policy_names, "policy-name", POLICY_NAME);
-        set.list(&mut self.services, "service-identity", SERVICE);
-        set.list(&mut self.nodes, "node-identity", NODE);
-        set.list(&mut self.variables, "var", VARIABLE);
+        set.list(&mut self.policy_ids, "policy-id", POLICY_ID_HELP);
+        set.list(&mut self.policy_names, "policy-name", POLICY_NAME_HELP);
+        set.list(&mut self.services, "service-identity", SERVICE_IDENTITY_HELP);
+        set.list(&mut self.nodes, "node-identity", NODE_IDENTITY_HELP);
+        set.list(&mut self.variables, "var", VAR_HELP);
     }
 
     pub(super) const fn is_empty(&self) -> bool {
@@ -58,8 +60,8 @@ impl GrantFlags {
 
 impl TemplateFlags {
     pub(super) fn bind<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        set.string(&mut self.name, "templated-policy", TEMPLATE);
-        set.string(&mut self.file, "templated-policy-file", TEMPLATE_FILE);
+        set.string(&mut self.name, "templated-policy", TEMPLATE_HELP);
+        set.string(&mut self.file, "templated-policy-file", TEMPLATE_FILE_HELP);
     }
 
     pub(super) const fn is_empty(&self) -> bool {
@@ -67,7 +69,7 @@ impl TemplateFlags {
     }
 
     /// Fails if both flags are set, which `create` does not allow.
-    pub(super) fn require_one(&self) -> Result<(), Failure> {
+    pub(super) fn check_exclusive(&self) -> Result<(), Failure> {
         if self.name.is_empty() || self.file.is_empty() {
             return Ok(());
         }
@@ -89,21 +91,21 @@ impl TemplateFlags {
 /// Builds links from names and from IDs or ID prefixes.
 pub(super) async fn links(
     client: &Client,
-    noun: Noun,
+    kind: ObjectKind,
     names: &[String],
     ids: &[String],
 ) -> Result<Vec<Value>, Failure> {
     let mut links: Vec<Value> = names.iter().map(|name| json!({"Name": name})).collect();
     for id in ids {
-        let whole = noun.id(client, id).await;
-        let whole = whole.doing(&format!("Error resolving {} ID {id}", noun.word))?;
-        links.push(json!({"ID": whole}));
+        let full_id = kind.id(client, id).await;
+        let full_id = full_id.context(&format!("Error resolving {} ID {id}", kind.label))?;
+        links.push(json!({"ID": full_id}));
     }
     Ok(links)
 }
 
 /// Parses service identities of the form `NAME` or `NAME:DATACENTER,…`.
-pub(super) fn services(typed: &[String]) -> Result<Vec<Value>, Failure> {
+pub(super) fn services(args: &[String]) -> Result<Vec<Value>, Failure> {
     let identity = |text: &String| match text.split(':').collect::<Vec<_>>()[..] {
         [name] => Ok(json!({"ServiceName": name})),
         [name, datacenters] => {
@@ -112,14 +114,14 @@ pub(super) fn services(typed: &[String]) -> Result<Vec<Value>, Failure> {
         }
         _ => Err(Failure::new(format!("Malformed -service-identity argument: {text:?}"))),
     };
-    typed.iter().map(identity).collect()
+    args.iter().map(identity).collect()
 }
 
 /// Parses node identities of the form `NAME:DATACENTER`.
-pub(super) fn nodes(typed: &[String]) -> Result<Vec<Value>, Failure> {
+pub(super) fn nodes(args: &[String]) -> Result<Vec<Value>, Failure> {
     let identity = |text: &String| match text.split(':').collect::<Vec<_>>()[..] {
         [name, datacenter] => Ok(json!({"NodeName": name, "Datacenter": datacenter})),
         _ => Err(Failure::new(format!("Malformed -node-identity argument: {text:?}"))),
     };
-    typed.iter().map(identity).collect()
+    args.iter().map(identity).collect()
 }

@@ -5,17 +5,17 @@ use serde_json::{Map, Value};
 
 /// Serialization of a field that the response lacks.
 #[derive(Clone, Copy)]
-pub(super) enum Absent {
+pub(super) enum IfAbsent {
     Omitted,
     Null,
 }
 
 /// The fields of a Go client type, in output order.
-pub(super) type Kind = [(&'static str, Absent)];
+pub(super) type Schema = [(&'static str, IfAbsent)];
 
-use Absent::{Null, Omitted};
+use IfAbsent::{Null, Omitted};
 
-pub(super) const TOKEN: &Kind = &[
+pub(super) const TOKEN: &Schema = &[
     ("ExpandedPolicies", Omitted),
     ("ExpandedRoles", Omitted),
     ("NamespaceDefaultPolicyIDs", Omitted),
@@ -43,7 +43,7 @@ pub(super) const TOKEN: &Kind = &[
     ("Partition", Omitted),
 ];
 
-pub(super) const POLICY: &Kind = &[
+pub(super) const POLICY: &Schema = &[
     ("ID", Null),
     ("Name", Null),
     ("Description", Null),
@@ -56,7 +56,7 @@ pub(super) const POLICY: &Kind = &[
     ("Partition", Omitted),
 ];
 
-pub(super) const ROLE: &Kind = &[
+pub(super) const ROLE: &Schema = &[
     ("ID", Null),
     ("Name", Null),
     ("Description", Null),
@@ -71,7 +71,7 @@ pub(super) const ROLE: &Kind = &[
     ("Partition", Omitted),
 ];
 
-pub(super) const AUTH_METHOD: &Kind = &[
+pub(super) const AUTH_METHOD: &Schema = &[
     ("MaxTokenTTL", Omitted),
     ("Name", Null),
     ("Type", Null),
@@ -86,7 +86,7 @@ pub(super) const AUTH_METHOD: &Kind = &[
     ("Partition", Omitted),
 ];
 
-pub(super) const BINDING_RULE: &Kind = &[
+pub(super) const BINDING_RULE: &Schema = &[
     ("ID", Null),
     ("Description", Null),
     ("AuthMethod", Null),
@@ -102,12 +102,12 @@ pub(super) const BINDING_RULE: &Kind = &[
 
 /// Reshapes a response as if Consul's Go client had decoded and re-encoded it. An empty schema
 /// leaves it unchanged.
-pub(super) fn as_api(value: &Value, kind: &Kind) -> Value {
+pub(super) fn to_client_json(value: &Value, schema: &Schema) -> Value {
     match value {
-        Value::Array(items) => items.iter().map(|item| as_api(item, kind)).collect(),
-        Value::Object(object) if !kind.is_empty() => {
+        Value::Array(items) => items.iter().map(|item| to_client_json(item, schema)).collect(),
+        Value::Object(object) if !schema.is_empty() => {
             let mut ordered = Map::new();
-            for (name, absent) in kind {
+            for (name, absent) in schema {
                 match (object.get(*name), absent) {
                     (Some(found), _) => drop(ordered.insert((*name).to_owned(), found.clone())),
                     (None, Null) => drop(ordered.insert((*name).to_owned(), Value::Null)),
@@ -147,7 +147,7 @@ fn complete_nested(object: &mut Value) {
 mod tests {
     use serde_json::json;
 
-    use super::{BINDING_RULE, TOKEN, as_api};
+    use super::{BINDING_RULE, TOKEN, to_client_json};
 
     #[test]
     fn nested_objects_include_go_client_fields() {
@@ -156,11 +156,14 @@ mod tests {
             "TemplatedPolicies": templated, "ExpandedRoles": [{"TemplatedPolicies": templated}],
             "ExpandedPolicies": [{"Name": "p"}],
         });
-        let (token, both) = (as_api(&token, TOKEN), json!({"name": "web", "Name": "web"}));
+        let (token, both) = (to_client_json(&token, TOKEN), json!({"name": "web", "Name": "web"}));
         for holder in [&token, &token["ExpandedRoles"][0]] {
             assert_eq!(holder["TemplatedPolicies"][0]["TemplateVariables"], both);
         }
         assert_eq!(token["ExpandedPolicies"], json!([{"Name": "p", "Datacenters": null}]));
-        assert_eq!(as_api(&json!({"BindVars": {"name": "web"}}), BINDING_RULE)["BindVars"], both);
+        assert_eq!(
+            to_client_json(&json!({"BindVars": {"name": "web"}}), BINDING_RULE)["BindVars"],
+            both
+        );
     }
 }

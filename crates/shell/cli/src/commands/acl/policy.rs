@@ -2,31 +2,31 @@
 
 use serde_json::{Value, json};
 
-use super::fields::{Lines, datacenters, text};
+use super::fields::{FieldWriter, datacenters, text};
 use super::json::POLICY as KIND;
 use super::lookup::POLICY;
-use super::read::headed;
-use super::style::Style;
-use crate::client::flags::{ClientFlags, Groups};
+use super::read::entry_with_heading;
+use super::style::OutputFlags;
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
-use crate::help::Page;
+use crate::help::HelpPage;
 use crate::input;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Call, Verb};
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, Subcommand};
 
-const NAME: &str = "Name of the policy.";
-const DESCRIPTION: &str = "Description of the policy.";
-const DATACENTER: &str = "Datacenter in which the policy applies. Can be repeated. By default it applies in all \
+const NAME_HELP: &str = "Name of the policy.";
+const DESCRIPTION_HELP: &str = "Description of the policy.";
+const DATACENTER_HELP: &str = "Datacenter in which the policy applies. Can be repeated. By default it applies in all \
      datacenters.";
-const RULES: &str =
+const RULES_HELP: &str =
     "ACL rules of the policy. Use @FILE to read a file, or - to read standard input.";
 
 /// Formats a policy as text.
 pub(super) fn policy(policy: &Value, meta: bool) -> String {
-    let mut lines = Lines::new("", 14);
+    let mut lines = FieldWriter::new("", 14);
     lines.field("ID", text(policy, "ID"));
     lines.field("Name", text(policy, "Name"));
-    lines.place(policy);
+    lines.tenancy(policy);
     lines.field("Description", text(policy, "Description"));
     lines.field("Datacenters", &datacenters(policy));
     if meta {
@@ -37,10 +37,10 @@ pub(super) fn policy(policy: &Value, meta: bool) -> String {
 }
 
 /// Formats a policy as a list entry.
-pub(super) fn entry(policy: &Value, meta: bool) -> String {
-    headed(text(policy, "Name"), |lines| {
+pub(super) fn format_list_entry(policy: &Value, meta: bool) -> String {
+    entry_with_heading(text(policy, "Name"), |lines| {
         lines.field("ID", text(policy, "ID"));
-        lines.place(policy);
+        lines.tenancy(policy);
         lines.field("Description", text(policy, "Description"));
         lines.field("Datacenters", &datacenters(policy));
         if meta {
@@ -52,15 +52,15 @@ pub(super) fn entry(policy: &Value, meta: bool) -> String {
 #[derive(Default)]
 pub(crate) struct PolicyCreate {
     http: ClientFlags,
-    style: Style,
+    style: OutputFlags,
     name: String,
     description: String,
     datacenters: Vec<String>,
     rules: String,
 }
 
-impl Verb for PolicyCreate {
-    const PAGE: Page = Page {
+impl Subcommand for PolicyCreate {
+    const PAGE: HelpPage = HelpPage {
         path: "acl policy create",
         synopsis: "Create a policy",
         usage: &["-name <name> [options]"],
@@ -71,29 +71,29 @@ impl Verb for PolicyCreate {
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CSM);
+        self.http.bind(set, FlagGroups::SERVER_TENANCY);
         self.style.bind(set);
         set.string(&mut self.name, "name", "(Required) Name of the policy.");
-        set.string(&mut self.description, "description", DESCRIPTION);
-        set.list(&mut self.datacenters, "valid-datacenter", DATACENTER);
-        set.string(&mut self.rules, "rules", RULES);
+        set.string(&mut self.description, "description", DESCRIPTION_HELP);
+        set.list(&mut self.datacenters, "valid-datacenter", DATACENTER_HELP);
+        set.string(&mut self.rules, "rules", RULES_HELP);
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         if self.name.is_empty() {
             return Err(Failure::new("Missing required '-name' flag"));
         }
         let client = call.client(&self.http)?;
-        let rules = input::text(input::word(call.environment, &self.rules));
+        let rules = input::text(input::data_arg(call.environment, &self.rules));
         let body = json!({
             "Name": self.name,
             "Description": self.description,
             "Datacenters": self.datacenters,
-            "Rules": rules.doing("Error loading rules")?,
+            "Rules": rules.context("Error loading rules")?,
         });
-        let creating = "Failed to create new policy";
-        let created = client.put(POLICY.one).json(&body).send_ok().await.doing(creating)?;
-        let report = self.style.print(&created.value().doing(creating)?, KIND, policy)?;
+        let context = "Failed to create new policy";
+        let created = client.put(POLICY.item_path).json(&body).send_ok().await.context(context)?;
+        let report = self.style.print(&created.value().context(context)?, KIND, policy)?;
         Ok(report.warnings(created.warnings()))
     }
 }
@@ -101,7 +101,7 @@ impl Verb for PolicyCreate {
 #[derive(Default)]
 pub(crate) struct PolicyUpdate {
     http: ClientFlags,
-    style: Style,
+    style: OutputFlags,
     id: String,
     name: Option<String>,
     description: Option<String>,
@@ -110,8 +110,8 @@ pub(crate) struct PolicyUpdate {
     no_merge: bool,
 }
 
-impl Verb for PolicyUpdate {
-    const PAGE: Page = Page {
+impl Subcommand for PolicyUpdate {
+    const PAGE: HelpPage = HelpPage {
         path: "acl policy update",
         synopsis: "Update a policy",
         usage: &["-name <name> [options]", "-id <id> [options]"],
@@ -120,13 +120,13 @@ impl Verb for PolicyUpdate {
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CSM);
+        self.http.bind(set, FlagGroups::SERVER_TENANCY);
         self.style.bind(set);
         set.string(&mut self.id, "id", "ID of the policy, or a unique prefix of it.");
-        set.optional(&mut self.name, "name", "string", NAME);
-        set.optional(&mut self.description, "description", "string", DESCRIPTION);
-        set.list(&mut self.datacenters, "valid-datacenter", DATACENTER);
-        set.optional(&mut self.rules, "rules", "string", RULES);
+        set.optional(&mut self.name, "name", "string", NAME_HELP);
+        set.optional(&mut self.description, "description", "string", DESCRIPTION_HELP);
+        set.list(&mut self.datacenters, "valid-datacenter", DATACENTER_HELP);
+        set.optional(&mut self.rules, "rules", "string", RULES_HELP);
         set.switch(
             &mut self.no_merge,
             "no-merge",
@@ -135,25 +135,27 @@ impl Verb for PolicyUpdate {
         );
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let name = self.name.as_deref().unwrap_or_default();
         if self.id.is_empty() && name.is_empty() {
             return Err(Failure::new("Must specify either the -id or -name parameters"));
         }
         let client = call.client(&self.http)?;
-        let id =
-            POLICY.meant(&client, &self.id, name).await.doing("Error determining policy ID")?;
-        let path = format!("{}/{id}", POLICY.one);
+        let id = POLICY
+            .resolve_id_or_name(&client, &self.id, name)
+            .await
+            .context("Error determining policy ID")?;
+        let path = format!("{}/{id}", POLICY.item_path);
         let mut body = match self.no_merge {
             true => json!({"ID": id}),
             false => {
-                let stored = client.get(&path).fetch::<Value>().await;
-                stored.doing(&format!("Error reading policy {id:?}"))?
+                let current = client.get(&path).fetch::<Value>().await;
+                current.context(&format!("Error reading policy {id:?}"))?
             }
         };
         if let Some(rules) = &self.rules {
-            let rules = input::text(input::word(call.environment, rules));
-            body["Rules"] = json!(rules.doing("Error loading data source")?);
+            let rules = input::text(input::data_arg(call.environment, rules));
+            body["Rules"] = json!(rules.context("Error loading data source")?);
         }
         for (field, value) in [("Name", &self.name), ("Description", &self.description)] {
             if let Some(value) = value {
@@ -163,9 +165,9 @@ impl Verb for PolicyUpdate {
         if !self.datacenters.is_empty() {
             body["Datacenters"] = json!(self.datacenters);
         }
-        let updating = format!("Error updating policy {id:?}");
-        let updated = client.put(&path).json(&body).send_ok().await.doing(&updating)?;
-        let report = self.style.print(&updated.value().doing(&updating)?, KIND, policy)?;
+        let context = format!("Error updating policy {id:?}");
+        let updated = client.put(&path).json(&body).send_ok().await.context(&context)?;
+        let report = self.style.print(&updated.value().context(&context)?, KIND, policy)?;
         Ok(report.warnings(updated.warnings()))
     }
 }

@@ -2,16 +2,16 @@
 
 use serde_json::Value;
 
-use super::fields::Lines;
+use super::fields::FieldWriter;
 use super::lookup::{POLICY, ROLE, RULE};
-use super::style::Style;
+use super::style::OutputFlags;
 use super::{auth_method, binding_rule, json, policy, role, token_text};
-use crate::client::flags::{ClientFlags, Groups};
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
-use crate::help::Page;
+use crate::help::HelpPage;
 use crate::output::terminal;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Call, Verb};
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, Subcommand};
 
 /// Defines a subcommand that lists all objects of one kind.
 macro_rules! list {
@@ -19,11 +19,11 @@ macro_rules! list {
         #[derive(Default)]
         pub(crate) struct $verb {
             http: ClientFlags,
-            style: Style,
+            style: OutputFlags,
         }
 
-        impl Verb for $verb {
-            const PAGE: Page = Page {
+        impl Subcommand for $verb {
+            const PAGE: HelpPage = HelpPage {
                 path: concat!("acl ", $word, " list"),
                 synopsis: concat!("List all ", $words),
                 usage: &[""],
@@ -31,22 +31,29 @@ macro_rules! list {
             };
 
             fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-                self.http.bind(set, Groups::CSM);
+                self.http.bind(set, FlagGroups::SERVER_TENANCY);
                 self.style.bind(set);
             }
 
-            async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+            async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
                 let client = call.client(&self.http)?;
                 let rows = client.get($path).fetch::<Value>().await;
-                let rows = rows.doing(concat!("Failed to retrieve the ", $word, " list"))?;
+                let rows = rows.context(concat!("Failed to retrieve the ", $word, " list"))?;
                 self.style.print(&rows, $kind, |rows, meta| entries(rows, meta, $entry))
             }
         }
     };
 }
 
-list!(PolicyList, "policy", "policies", "/v1/acl/policies", json::POLICY, policy::entry);
-list!(RoleList, "role", "roles", "/v1/acl/roles", json::ROLE, role::entry);
+list!(
+    PolicyList,
+    "policy",
+    "policies",
+    "/v1/acl/policies",
+    json::POLICY,
+    policy::format_list_entry
+);
+list!(RoleList, "role", "roles", "/v1/acl/roles", json::ROLE, role::format_list_entry);
 list!(TokenList, "token", "tokens", "/v1/acl/tokens", json::TOKEN, token_text::token);
 list!(
     AuthMethodList,
@@ -54,26 +61,26 @@ list!(
     "auth methods",
     "/v1/acl/auth-methods",
     json::AUTH_METHOD,
-    auth_method::entry
+    auth_method::format_list_entry
 );
 
 fn entries(rows: &Value, meta: bool, entry: fn(&Value, bool) -> String) -> String {
     let rows = rows.as_array().into_iter().flatten();
     let entries: Vec<String> = rows.map(|row| entry(row, meta)).collect();
     // Token entries have no heading, so a blank line separates them.
-    let is_headed = entries.iter().all(|entry| !entry.starts_with("AccessorID"));
-    entries.join(if is_headed { "" } else { "\n" })
+    let has_headings = entries.iter().all(|entry| !entry.starts_with("AccessorID"));
+    entries.join(if has_headings { "" } else { "\n" })
 }
 
 #[derive(Default)]
 pub(crate) struct BindingRuleList {
     http: ClientFlags,
-    style: Style,
+    style: OutputFlags,
     method: String,
 }
 
-impl Verb for BindingRuleList {
-    const PAGE: Page = Page {
+impl Subcommand for BindingRuleList {
+    const PAGE: HelpPage = HelpPage {
         path: "acl binding-rule list",
         synopsis: "List binding rules",
         usage: &["[-method <auth method>]"],
@@ -81,34 +88,35 @@ impl Verb for BindingRuleList {
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CSM);
+        self.http.bind(set, FlagGroups::SERVER_TENANCY);
         self.style.bind(set);
         set.string(&mut self.method, "method", "List only the rules of this auth method.");
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let client = call.client(&self.http)?;
-        let rows = client.get(RULE.all).query_opt("authmethod", &self.method);
+        let rows = client.get(RULE.list_path).query_opt("authmethod", &self.method);
         let rows = rows.fetch::<Value>().await;
-        let rows = rows.doing("Failed to retrieve the binding rule list")?;
-        self.style
-            .print(&rows, json::BINDING_RULE, |rows, meta| entries(rows, meta, binding_rule::entry))
+        let rows = rows.context("Failed to retrieve the binding rule list")?;
+        self.style.print(&rows, json::BINDING_RULE, |rows, meta| {
+            entries(rows, meta, binding_rule::format_list_entry)
+        })
     }
 }
 
 /// Defines a subcommand that shows the object selected by `-id` or `-name`.
 macro_rules! read_named {
-    ($verb:ident, $noun:expr, $word:literal, $kind:expr, $text:path) => {
+    ($verb:ident, $object:expr, $word:literal, $kind:expr, $text:path) => {
         #[derive(Default)]
         pub(crate) struct $verb {
             http: ClientFlags,
-            style: Style,
+            style: OutputFlags,
             id: String,
             name: String,
         }
 
-        impl Verb for $verb {
-            const PAGE: Page = Page {
+        impl Subcommand for $verb {
+            const PAGE: HelpPage = HelpPage {
                 path: concat!("acl ", $word, " read"),
                 synopsis: concat!("Show a ", $word),
                 usage: &["-name <name>", "-id <id>"],
@@ -116,13 +124,13 @@ macro_rules! read_named {
             };
 
             fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-                self.http.bind(set, Groups::CSM);
+                self.http.bind(set, FlagGroups::SERVER_TENANCY);
                 self.style.bind(set);
                 set.string(&mut self.id, "id", "ID to look up, or a unique prefix of it.");
                 set.string(&mut self.name, "name", "Name to look up, as an alternative to -id.");
             }
 
-            async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+            async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
                 let Self { id, name, .. } = &self;
                 if id.is_empty() && name.is_empty() {
                     let text = "Must specify either the -id or -name parameters";
@@ -130,19 +138,19 @@ macro_rules! read_named {
                 }
                 let client = call.client(&self.http)?;
                 let (path, shown) = if id.is_empty() {
-                    (format!("{}/name/{name}", $noun.one), format!("name:{name}"))
+                    (format!("{}/name/{name}", $object.item_path), format!("name:{name}"))
                 } else {
-                    let id = $noun.id(&client, id).await;
-                    let id = id.doing(concat!("Error determining ", $word, " ID"))?;
-                    (format!("{}/{id}", $noun.one), format!("id:{id}"))
+                    let id = $object.id(&client, id).await;
+                    let id = id.context(concat!("Error determining ", $word, " ID"))?;
+                    (format!("{}/{id}", $object.item_path), format!("id:{id}"))
                 };
                 let reading = format!("Error reading {} {shown:?}", $word);
-                let found = client.get(&path).find().await.doing(&reading)?;
+                let found = client.get(&path).find().await.context(&reading)?;
                 let Some(found) = found else {
                     let meant = if id.is_empty() { name } else { id };
                     return Err(Failure::new(format!("Error {} not found: {meant}", $word)));
                 };
-                let report = self.style.print(&found.value().doing(&reading)?, $kind, $text)?;
+                let report = self.style.print(&found.value().context(&reading)?, $kind, $text)?;
                 Ok(report.warnings(found.warnings()))
             }
         }
@@ -155,12 +163,12 @@ read_named!(RoleRead, ROLE, "role", json::ROLE, role::role);
 #[derive(Default)]
 pub(crate) struct AuthMethodRead {
     http: ClientFlags,
-    style: Style,
+    style: OutputFlags,
     name: String,
 }
 
-impl Verb for AuthMethodRead {
-    const PAGE: Page = Page {
+impl Subcommand for AuthMethodRead {
+    const PAGE: HelpPage = HelpPage {
         path: "acl auth-method read",
         synopsis: "Show an auth method",
         usage: &["-name <name>"],
@@ -168,33 +176,33 @@ impl Verb for AuthMethodRead {
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CSM);
+        self.http.bind(set, FlagGroups::SERVER_TENANCY);
         self.style.bind(set);
         set.string(&mut self.name, "name", "(Required) Name of the auth method.");
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let name = &self.name;
         if name.is_empty() {
             return Err(Failure::new("Must specify the -name parameter"));
         }
         let client = call.client(&self.http)?;
         let found = auth_method::find(&client, name).await;
-        let found = found.doing(&format!("Error reading auth method {name:?}"))?;
-        let absent = || Failure::new(format!("Auth method not found with name {name:?}"));
-        self.style.print(&found.ok_or_else(absent)?, json::AUTH_METHOD, auth_method::method)
+        let found = found.context(&format!("Error reading auth method {name:?}"))?;
+        let not_found = || Failure::new(format!("Auth method not found with name {name:?}"));
+        self.style.print(&found.ok_or_else(not_found)?, json::AUTH_METHOD, auth_method::method)
     }
 }
 
 #[derive(Default)]
 pub(crate) struct BindingRuleRead {
     http: ClientFlags,
-    style: Style,
+    style: OutputFlags,
     id: String,
 }
 
-impl Verb for BindingRuleRead {
-    const PAGE: Page = Page {
+impl Subcommand for BindingRuleRead {
+    const PAGE: HelpPage = HelpPage {
         path: "acl binding-rule read",
         synopsis: "Show a binding rule",
         usage: &["-id <id>"],
@@ -202,7 +210,7 @@ impl Verb for BindingRuleRead {
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CSM);
+        self.http.bind(set, FlagGroups::SERVER_TENANCY);
         self.style.bind(set);
         set.string(
             &mut self.id,
@@ -211,7 +219,7 @@ impl Verb for BindingRuleRead {
         );
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         if self.id.is_empty() {
             return Err(Failure::new("Must specify the -id parameter."));
         }
@@ -222,8 +230,8 @@ impl Verb for BindingRuleRead {
 }
 
 /// Formats a list entry: a heading followed by indented fields.
-pub(super) fn headed(heading: &str, fields: impl FnOnce(&mut Lines)) -> String {
-    let mut lines = Lines::new("   ", 14);
+pub(super) fn entry_with_heading(heading: &str, fields: impl FnOnce(&mut FieldWriter)) -> String {
+    let mut lines = FieldWriter::new("   ", 14);
     fields(&mut lines);
     format!("{}:\n{}", terminal::cell(heading), lines.finish())
 }

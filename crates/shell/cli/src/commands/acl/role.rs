@@ -2,38 +2,38 @@
 
 use serde_json::{Value, json};
 
-use super::fields::{Lines, text};
+use super::fields::{FieldWriter, text};
 use super::grants::{GrantFlags, TemplateFlags, nodes, services};
 use super::json::ROLE as KIND;
 use super::lookup::ROLE;
-use super::read::headed;
-use super::style::Style;
+use super::read::entry_with_heading;
+use super::style::OutputFlags;
 use super::token_update::{TemplateChange, replace_or_add};
-use crate::client::flags::{ClientFlags, Groups};
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
-use crate::help::Page;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Call, Verb};
+use crate::help::HelpPage;
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, Subcommand};
 
 /// Formats a role as text.
 pub(super) fn role(role: &Value, meta: bool) -> String {
-    let mut lines = Lines::new("", 14);
+    let mut lines = FieldWriter::new("", 14);
     lines.field("ID", text(role, "ID"));
     lines.field("Name", text(role, "Name"));
-    details(&mut lines, role, meta);
+    write_details(&mut lines, role, meta);
     lines.finish()
 }
 
 /// Formats a role as a list entry.
-pub(super) fn entry(role: &Value, meta: bool) -> String {
-    headed(text(role, "Name"), |lines| {
+pub(super) fn format_list_entry(role: &Value, meta: bool) -> String {
+    entry_with_heading(text(role, "Name"), |lines| {
         lines.field("ID", text(role, "ID"));
-        details(lines, role, meta);
+        write_details(lines, role, meta);
     })
 }
 
-fn details(lines: &mut Lines, role: &Value, meta: bool) {
-    lines.place(role);
+fn write_details(lines: &mut FieldWriter, role: &Value, meta: bool) {
+    lines.tenancy(role);
     lines.field("Description", text(role, "Description"));
     if meta {
         lines.meta(role);
@@ -44,15 +44,15 @@ fn details(lines: &mut Lines, role: &Value, meta: bool) {
 #[derive(Default)]
 pub(crate) struct RoleCreate {
     http: ClientFlags,
-    style: Style,
+    style: OutputFlags,
     name: String,
     description: String,
     grants: GrantFlags,
     templates: TemplateFlags,
 }
 
-impl Verb for RoleCreate {
-    const PAGE: Page = Page {
+impl Subcommand for RoleCreate {
+    const PAGE: HelpPage = HelpPage {
         path: "acl role create",
         synopsis: "Create a role",
         usage: &["-name <name> [options]"],
@@ -63,7 +63,7 @@ impl Verb for RoleCreate {
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CSM);
+        self.http.bind(set, FlagGroups::SERVER_TENANCY);
         self.style.bind(set);
         set.string(&mut self.name, "name", "(Required) Name of the role.");
         set.string(&mut self.description, "description", "Description of the role.");
@@ -71,7 +71,7 @@ impl Verb for RoleCreate {
         self.templates.bind(set);
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         if self.name.is_empty() {
             return Err(Failure::new("Missing required '-name' flag"));
         }
@@ -80,7 +80,7 @@ impl Verb for RoleCreate {
                 "Cannot create a role without specifying -policy-name, -policy-id, -service-identity, -node-identity, -templated-policy-file or -templated-policy at least once",
             ));
         }
-        self.templates.require_one()?;
+        self.templates.check_exclusive()?;
         let client = call.client(&self.http)?;
         let body = json!({
             "Name": self.name,
@@ -90,15 +90,15 @@ impl Verb for RoleCreate {
             "NodeIdentities": nodes(&self.grants.nodes)?,
             "TemplatedPolicies": self.templates.policies(call.environment, &self.grants.variables)?,
         });
-        let created = client.put(ROLE.one).json(&body).fetch::<Value>().await;
-        self.style.print(&created.doing("Failed to create new role")?, KIND, role)
+        let created = client.put(ROLE.item_path).json(&body).fetch::<Value>().await;
+        self.style.print(&created.context("Failed to create new role")?, KIND, role)
     }
 }
 
 #[derive(Default)]
 pub(crate) struct RoleUpdate {
     http: ClientFlags,
-    style: Style,
+    style: OutputFlags,
     id: String,
     name: String,
     description: String,
@@ -107,8 +107,8 @@ pub(crate) struct RoleUpdate {
     no_merge: bool,
 }
 
-impl Verb for RoleUpdate {
-    const PAGE: Page = Page {
+impl Subcommand for RoleUpdate {
+    const PAGE: HelpPage = HelpPage {
         path: "acl role update",
         synopsis: "Update a role",
         usage: &["-id <id> [options]"],
@@ -120,7 +120,7 @@ impl Verb for RoleUpdate {
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CSM);
+        self.http.bind(set, FlagGroups::SERVER_TENANCY);
         self.style.bind(set);
         set.string(&mut self.id, "id", "(Required) ID of the role, or a unique prefix of it.");
         set.string(&mut self.name, "name", "New name for the role.");
@@ -135,23 +135,23 @@ impl Verb for RoleUpdate {
         );
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         if self.id.is_empty() {
             let text = "Cannot update a role without specifying the -id parameter";
             return Err(Failure::new(text));
         }
         let client = call.client(&self.http)?;
-        let id = ROLE.id(&client, &self.id).await.doing("Error determining role ID")?;
+        let id = ROLE.id(&client, &self.id).await.context("Error determining role ID")?;
         let templates = self.templates.read(call.environment, &self.grants.variables)?;
-        let path = format!("{}/{id}", ROLE.one);
-        let stored = client
+        let path = format!("{}/{id}", ROLE.item_path);
+        let current = client
             .get(&path)
             .find()
             .await
             .and_then(|found| found.map(|found| found.value()).transpose());
-        let stored = stored.doing("Error when retrieving current role")?;
-        let absent = || Failure::new(format!("Role not found with ID {id:?}"));
-        let mut body = stored.ok_or_else(absent)?;
+        let current = current.context("Error when retrieving current role")?;
+        let not_found = || Failure::new(format!("Role not found with ID {id:?}"));
+        let mut body = current.ok_or_else(not_found)?;
         if self.no_merge {
             body = json!({"ID": id, "Name": self.name, "Description": self.description});
         }
@@ -162,13 +162,13 @@ impl Verb for RoleUpdate {
         }
         let policies = self.grants.policies(&client).await?;
         replace_or_add(&mut body["Policies"], policies, false, &["ID", "Name"]);
-        let names = services(&self.grants.services)?;
-        replace_or_add(&mut body["ServiceIdentities"], names, false, &["ServiceName"]);
-        let names = nodes(&self.grants.nodes)?;
-        replace_or_add(&mut body["NodeIdentities"], names, false, &[]);
+        let identities = services(&self.grants.services)?;
+        replace_or_add(&mut body["ServiceIdentities"], identities, false, &["ServiceName"]);
+        let identities = nodes(&self.grants.nodes)?;
+        replace_or_add(&mut body["NodeIdentities"], identities, false, &[]);
         replace_or_add(&mut body["TemplatedPolicies"], templates, self.templates.replaces(), &[]);
         let updated = client.put(&path).json(&body).fetch::<Value>().await;
-        let updated = updated.doing(&format!("Error updating role {id:?}"))?;
+        let updated = updated.context(&format!("Error updating role {id:?}"))?;
         self.style.print(&updated, KIND, role)
     }
 }

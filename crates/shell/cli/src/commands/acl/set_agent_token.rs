@@ -2,15 +2,15 @@
 
 use serde_json::json;
 
-use crate::client::flags::{ClientFlags, Groups};
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
-use crate::help::Page;
+use crate::help::HelpPage;
 use crate::input;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Arguments, Call, Verb};
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 
 /// Agent token types, as pairs of CLI name and API path segment.
-const KINDS: [(&str, &str); 6] = [
+const TOKEN_TYPES: [(&str, &str); 6] = [
     ("default", "default"),
     ("agent", "agent"),
     ("recovery", "agent_recovery"),
@@ -24,8 +24,8 @@ pub(crate) struct SetAgentToken {
     http: ClientFlags,
 }
 
-impl Verb for SetAgentToken {
-    const PAGE: Page = Page {
+impl Subcommand for SetAgentToken {
+    const PAGE: HelpPage = HelpPage {
         path: "acl set-agent-token",
         synopsis: "Set one of the agent's ACL tokens",
         usage: &["[options] <type> <token>"],
@@ -42,15 +42,15 @@ impl Verb for SetAgentToken {
              set.",
         ],
     };
-    const ARGUMENTS: Arguments = Arguments::Taken;
+    const ARGUMENTS: PositionalArgs = PositionalArgs::Accepted;
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CS);
+        self.http.bind(set, FlagGroups::SERVER);
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let args = call.args.clone();
-        let (kind, typed) = match &args[..] {
+        let (kind, token_arg) = match &args[..] {
             [] => return Err(Failure::new("Error! Missing TYPE and TOKEN arguments")),
             [_] => return Err(Failure::new("Error! Missing TOKEN argument")),
             [kind, token] => (kind, token),
@@ -59,15 +59,15 @@ impl Verb for SetAgentToken {
                 return Err(Failure::new(text));
             }
         };
-        let Some((_, path)) = KINDS.iter().find(|(name, _)| name == kind) else {
+        let Some((_, path)) = TOKEN_TYPES.iter().find(|(name, _)| name == kind) else {
             return Err(Failure::new("Unknown token type"));
         };
-        let token = input::text(input::word(call.environment, typed));
+        let token = input::text(input::data_arg(call.environment, token_arg));
         let token = token.map_err(|error| Failure::new(format!("Error! {error}")))?;
         let client = call.client(&self.http)?;
         let request = client.put(&format!("/v1/agent/token/{path}"));
-        let set = request.json(&json!({"Token": token.trim()})).send_ok().await;
-        set.doing(&format!("Failed to set ACL token {kind:?}"))?;
+        let result = request.json(&json!({"Token": token.trim()})).send_ok().await;
+        result.context(&format!("Failed to set ACL token {kind:?}"))?;
         Ok(Report::text(format!("ACL token {kind:?} set successfully")))
     }
 }

@@ -7,32 +7,32 @@ use crate::goflag::FlagSet;
 use crate::output::go_json::Layout;
 use crate::report::{Failure, Report};
 
-const FORMAT: &str = "Output format: pretty (default) or json.";
-const META: &str = "Also show metadata: the hash and the create and modify indexes.";
+const FORMAT_HELP: &str = "Output format: pretty (default) or json.";
+const META_HELP: &str = "Also show metadata: the hash and the create and modify indexes.";
 
 /// The `-format` and `-meta` flags.
 #[derive(Default)]
-pub(super) struct Style {
+pub(super) struct OutputFlags {
     format: String,
     pub(super) meta: bool,
 }
 
-impl Style {
+impl OutputFlags {
     pub(super) fn bind<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        set.string(&mut self.format, "format", FORMAT);
-        set.switch(&mut self.meta, "meta", META);
+        set.string(&mut self.format, "format", FORMAT_HELP);
+        set.switch(&mut self.meta, "meta", META_HELP);
     }
 
     /// Registers only `-format`, for commands that print no metadata.
     pub(super) fn bind_format<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        set.string(&mut self.format, "format", FORMAT);
+        set.string(&mut self.format, "format", FORMAT_HELP);
     }
 
     /// Renders an object or a list in the selected format.
     pub(super) fn print(
         &self,
         value: &Value,
-        kind: &json::Kind,
+        kind: &json::Schema,
         text: impl FnOnce(&Value, bool) -> String,
     ) -> Result<Report, Failure> {
         match self.format.as_str() {
@@ -41,7 +41,9 @@ impl Style {
                 // Consul prints nothing for an empty list.
                 Ok(if text.is_empty() { Report::silent() } else { Report::text(text) })
             }
-            "json" => Ok(Report::json(&json::as_api(value, kind), Layout::Indented("    "))),
+            "json" => {
+                Ok(Report::json(&json::to_client_json(value, kind), Layout::Indented("    ")))
+            }
             other => Err(Failure::new(format!("Unknown format: {other}"))),
         }
     }

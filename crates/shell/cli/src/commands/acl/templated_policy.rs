@@ -5,13 +5,13 @@ use serde_json::Value;
 use super::fields::text;
 use super::json::POLICY;
 use super::policy::policy;
-use super::style::Style;
+use super::style::OutputFlags;
 use super::templates;
-use crate::client::flags::{ClientFlags, Groups};
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
-use crate::help::Page;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Call, Verb};
+use crate::help::HelpPage;
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, Subcommand};
 
 /// Template name, variable description and example value, for templates that take a variable.
 const EXAMPLES: [(&str, &str, &str); 3] = [
@@ -23,11 +23,11 @@ const EXAMPLES: [(&str, &str, &str); 3] = [
 #[derive(Default)]
 pub(crate) struct TemplatedPolicyList {
     http: ClientFlags,
-    style: Style,
+    style: OutputFlags,
 }
 
-impl Verb for TemplatedPolicyList {
-    const PAGE: Page = Page {
+impl Subcommand for TemplatedPolicyList {
+    const PAGE: HelpPage = HelpPage {
         path: "acl templated-policy list",
         synopsis: "List the templated policies",
         usage: &[""],
@@ -35,16 +35,17 @@ impl Verb for TemplatedPolicyList {
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CSM);
+        self.http.bind(set, FlagGroups::SERVER_TENANCY);
         self.style.bind_format(set);
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let client = call.client(&self.http)?;
-        let all = client.get("/v1/acl/templated-policies").fetch::<Value>().await;
-        let all = all.doing("Failed to retrieve the templated policies list")?;
-        self.style.print(&all, &[], |all, _| {
-            let names = all.as_object().into_iter().flatten().map(|(name, _)| format!("{name}\n"));
+        let templates = client.get("/v1/acl/templated-policies").fetch::<Value>().await;
+        let templates = templates.context("Failed to retrieve the templated policies list")?;
+        self.style.print(&templates, &[], |templates, _| {
+            let names =
+                templates.as_object().into_iter().flatten().map(|(name, _)| format!("{name}\n"));
             names.collect()
         })
     }
@@ -53,12 +54,12 @@ impl Verb for TemplatedPolicyList {
 #[derive(Default)]
 pub(crate) struct TemplatedPolicyRead {
     http: ClientFlags,
-    style: Style,
+    style: OutputFlags,
     name: String,
 }
 
-impl Verb for TemplatedPolicyRead {
-    const PAGE: Page = Page {
+impl Subcommand for TemplatedPolicyRead {
+    const PAGE: HelpPage = HelpPage {
         path: "acl templated-policy read",
         synopsis: "Show a templated policy",
         usage: &["-name <name>"],
@@ -69,12 +70,12 @@ impl Verb for TemplatedPolicyRead {
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CSM);
+        self.http.bind(set, FlagGroups::SERVER_TENANCY);
         self.style.bind(set);
         set.string(&mut self.name, "name", "(Required) Name of the templated policy.");
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let name = &self.name;
         if name.is_empty() {
             return Err(Failure::new("Must specify the -name parameter"));
@@ -82,7 +83,7 @@ impl Verb for TemplatedPolicyRead {
         let client = call.client(&self.http)?;
         let path = format!("/v1/acl/templated-policy/name/{name}");
         let found = client.get(&path).fetch::<Value>().await;
-        let found = found.doing(&format!("Error reading templated policy {name:?}"))?;
+        let found = found.context(&format!("Error reading templated policy {name:?}"))?;
         self.style.print(&found, &[], template)
     }
 }
@@ -116,14 +117,14 @@ fn template(template: &Value, meta: bool) -> String {
 #[derive(Default)]
 pub(crate) struct TemplatedPolicyPreview {
     http: ClientFlags,
-    style: Style,
+    style: OutputFlags,
     name: String,
     file: String,
     variables: Vec<String>,
 }
 
-impl Verb for TemplatedPolicyPreview {
-    const PAGE: Page = Page {
+impl Subcommand for TemplatedPolicyPreview {
+    const PAGE: HelpPage = HelpPage {
         path: "acl templated-policy preview",
         synopsis: "Preview the rules a templated policy generates",
         usage: &["-name <name> [-var <name:value>]", "-file <file>"],
@@ -134,7 +135,7 @@ impl Verb for TemplatedPolicyPreview {
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CSM);
+        self.http.bind(set, FlagGroups::SERVER_TENANCY);
         self.style.bind_format(set);
         set.string(&mut self.name, "name", "Name of the templated policy.");
         set.string(
@@ -145,23 +146,24 @@ impl Verb for TemplatedPolicyPreview {
         set.list(&mut self.variables, "var", "Variable for the templated policy, as NAME:VALUE.");
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         if self.name.is_empty() && self.file.is_empty() {
             let text = "Cannot preview a templated policy without specifying -name or -file";
             return Err(Failure::new(text));
         }
         let client = call.client(&self.http)?;
-        let typed = templates::read(call.environment, &self.name, &self.file, &self.variables)?;
-        let [only] = &typed[..] else {
+        let policies = templates::read(call.environment, &self.name, &self.file, &self.variables)?;
+        let [templated_policy] = &policies[..] else {
             return Err(Failure::new("Can only preview a single templated policy at a time."));
         };
-        let path = format!("/v1/acl/templated-policy/preview/{}", text(only, "TemplateName"));
+        let path =
+            format!("/v1/acl/templated-policy/preview/{}", text(templated_policy, "TemplateName"));
         let mut request = client.post(&path);
-        if let Some(variables) = only.get("TemplateVariables") {
+        if let Some(variables) = templated_policy.get("TemplateVariables") {
             request = request.json(variables);
         }
         let preview = request.fetch::<Value>().await;
-        let preview = preview.doing("Failed to generate the templated policy preview")?;
+        let preview = preview.context("Failed to generate the templated policy preview")?;
         self.style.print(&preview, POLICY, policy)
     }
 }

@@ -6,7 +6,7 @@ use syntax::decoder::is_spelling_of;
 
 use crate::environment::Environment;
 use crate::input;
-use crate::report::{Doing, Failure};
+use crate::report::{Failure, ResultExt};
 
 /// Returns the templated policy `name` with `variables`, followed by those defined in `file`.
 pub(super) fn read(
@@ -18,7 +18,7 @@ pub(super) fn read(
     let mut policies = Vec::new();
     if !name.is_empty() {
         let mut policy = json!({"TemplateName": name});
-        let variables = typed(variables)?;
+        let variables = parse_variables(variables)?;
         if !variables.is_empty() {
             policy["TemplateVariables"] = Value::Object(variables);
         }
@@ -27,12 +27,12 @@ pub(super) fn read(
     if !file.is_empty() {
         let text = input::text(input::file(environment, file))
             .map_err(|error| Failure::new(error.to_string()))?;
-        policies.extend(written(&text)?);
+        policies.extend(parse_file(&text)?);
     }
     Ok(policies)
 }
 
-fn typed(variables: &[String]) -> Result<Map<String, Value>, Failure> {
+fn parse_variables(variables: &[String]) -> Result<Map<String, Value>, Failure> {
     let pair = |text: &String| match text.split(':').collect::<Vec<_>>()[..] {
         [name, value] => Ok((name.to_owned(), json!(value))),
         _ => Err(Failure::new(format!(
@@ -43,8 +43,8 @@ fn typed(variables: &[String]) -> Result<Map<String, Value>, Failure> {
 }
 
 /// Parses a file of templated policies. Each name may have several variable blocks.
-fn written(text: &str) -> Result<Vec<Value>, Failure> {
-    let file = syntax::hcl::parse(text).doing("Error reading the templated policies")?;
+fn parse_file(text: &str) -> Result<Vec<Value>, Failure> {
+    let file = syntax::hcl::parse(text).context("Error reading the templated policies")?;
     let blocks = file.as_object().into_iter().flatten();
     let blocks = blocks.filter(|(key, _)| is_spelling_of(key, "TemplatedPolicy"));
     let mut policies = Vec::new();

@@ -6,22 +6,22 @@ use syntax::duration::GoDuration;
 use super::grants::{GrantFlags, TemplateFlags, links, nodes, services};
 use super::json::TOKEN as KIND;
 use super::lookup::{ROLE, TOKEN};
-use super::style::Style;
+use super::style::OutputFlags;
 use super::token_expanded::expanded;
 use super::token_text::token;
-use crate::client::flags::{ClientFlags, Groups};
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
-use crate::help::Page;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Call, Verb};
+use crate::help::HelpPage;
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, Subcommand};
 
-pub(super) const ACCESSOR: &str = "Accessor ID of the token, or a unique prefix of it.";
-pub(super) const OLD_ID: &str = "Deprecated alias for -accessor-id.";
+pub(super) const ACCESSOR_HELP: &str = "Accessor ID of the token, or a unique prefix of it.";
+pub(super) const LEGACY_ID_HELP: &str = "Deprecated alias for -accessor-id.";
 
 #[derive(Default)]
 pub(crate) struct TokenCreate {
     http: ClientFlags,
-    style: Style,
+    style: OutputFlags,
     accessor: String,
     secret: String,
     local: bool,
@@ -33,8 +33,8 @@ pub(crate) struct TokenCreate {
     ttl: GoDuration,
 }
 
-impl Verb for TokenCreate {
-    const PAGE: Page = Page {
+impl Subcommand for TokenCreate {
+    const PAGE: HelpPage = HelpPage {
         path: "acl token create",
         synopsis: "Create a token",
         usage: &["[options]"],
@@ -46,7 +46,7 @@ impl Verb for TokenCreate {
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CSM);
+        self.http.bind(set, FlagGroups::SERVER_TENANCY);
         self.style.bind(set);
         set.string(
             &mut self.accessor,
@@ -75,14 +75,14 @@ impl Verb for TokenCreate {
         self.templates.bind(set);
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let has_roles = !self.role_ids.is_empty() || !self.role_names.is_empty();
         if self.grants.is_empty() && self.templates.is_empty() && !has_roles {
             return Err(Failure::new(
                 "Cannot create a token without specifying -policy-name, -policy-id, -role-name, -role-id, -service-identity, -node-identity, -templated-policy, or -templated-policy-file at least once",
             ));
         }
-        self.templates.require_one()?;
+        self.templates.check_exclusive()?;
         let client = call.client(&self.http)?;
         let mut body = json!({
             "AccessorID": self.accessor,
@@ -98,22 +98,22 @@ impl Verb for TokenCreate {
         if self.ttl > GoDuration::ZERO {
             body["ExpirationTTL"] = json!(self.ttl.0);
         }
-        let created = client.put(TOKEN.one).json(&body).fetch::<Value>().await;
-        self.style.print(&created.doing("Failed to create new token")?, KIND, token)
+        let created = client.put(TOKEN.item_path).json(&body).fetch::<Value>().await;
+        self.style.print(&created.context("Failed to create new token")?, KIND, token)
     }
 }
 
 #[derive(Default)]
 pub(crate) struct TokenClone {
     http: ClientFlags,
-    style: Style,
+    style: OutputFlags,
     accessor: String,
-    old_id: String,
+    legacy_id: String,
     description: String,
 }
 
-impl Verb for TokenClone {
-    const PAGE: Page = Page {
+impl Subcommand for TokenClone {
+    const PAGE: HelpPage = HelpPage {
         path: "acl token clone",
         synopsis: "Clone a token",
         usage: &["-accessor-id <accessor> [options]"],
@@ -122,40 +122,41 @@ impl Verb for TokenClone {
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CSM);
+        self.http.bind(set, FlagGroups::SERVER_TENANCY);
         self.style.bind_format(set);
-        set.string(&mut self.accessor, "accessor-id", ACCESSOR);
-        set.string(&mut self.old_id, "id", OLD_ID);
+        set.string(&mut self.accessor, "accessor-id", ACCESSOR_HELP);
+        set.string(&mut self.legacy_id, "id", LEGACY_ID_HELP);
         set.string(&mut self.description, "description", "Description of the new token.");
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
-        let accessor = meant(
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
+        let accessor = require_accessor(
             &self.accessor,
-            &self.old_id,
+            &self.legacy_id,
             "Cannot update a token without specifying the -accessor-id parameter",
         )?;
         let client = call.client(&self.http)?;
-        let id = TOKEN.id(&client, accessor).await.doing("Error determining token Accessor ID")?;
+        let id =
+            TOKEN.id(&client, accessor).await.context("Error determining token Accessor ID")?;
         let body = json!({"Description": self.description});
-        let path = format!("{}/{id}/clone", TOKEN.one);
+        let path = format!("{}/{id}/clone", TOKEN.item_path);
         let copy = client.put(&path).json(&body).fetch::<Value>().await;
-        self.style.print(&copy.doing("Error cloning token")?, KIND, token)
+        self.style.print(&copy.context("Error cloning token")?, KIND, token)
     }
 }
 
 #[derive(Default)]
 pub(crate) struct TokenRead {
     http: ClientFlags,
-    style: Style,
+    style: OutputFlags,
     accessor: String,
-    old_id: String,
-    own: bool,
+    legacy_id: String,
+    read_self: bool,
     expanded: bool,
 }
 
-impl Verb for TokenRead {
-    const PAGE: Page = Page {
+impl Subcommand for TokenRead {
+    const PAGE: HelpPage = HelpPage {
         path: "acl token read",
         synopsis: "Show a token",
         usage: &["-accessor-id <accessor> [options]", "-self"],
@@ -167,11 +168,15 @@ impl Verb for TokenRead {
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CSM);
+        self.http.bind(set, FlagGroups::SERVER_TENANCY);
         self.style.bind(set);
-        set.string(&mut self.accessor, "accessor-id", ACCESSOR);
-        set.string(&mut self.old_id, "id", OLD_ID);
-        set.switch(&mut self.own, "self", "Show the token that this command authenticates with.");
+        set.string(&mut self.accessor, "accessor-id", ACCESSOR_HELP);
+        set.string(&mut self.legacy_id, "id", LEGACY_ID_HELP);
+        set.switch(
+            &mut self.read_self,
+            "self",
+            "Show the token that this command authenticates with.",
+        );
         set.switch(
             &mut self.expanded,
             "expanded",
@@ -179,40 +184,40 @@ impl Verb for TokenRead {
         );
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let client = call.client(&self.http)?;
-        if self.own {
+        if self.read_self {
             if self.expanded {
                 return Err(Failure::new(
                     "Cannot use both -expanded and -self. Instead, use -expanded and -accessor-id=<accessor id>.",
                 ));
             }
-            let own = client.get("/v1/acl/token/self").fetch::<Value>().await;
-            return self.style.print(&own.doing("Error reading token")?, KIND, token);
+            let self_token = client.get("/v1/acl/token/self").fetch::<Value>().await;
+            return self.style.print(&self_token.context("Error reading token")?, KIND, token);
         }
         let text = "Must specify the -accessor-id parameter";
-        let accessor = meant(&self.accessor, &self.old_id, text)?;
-        let id = TOKEN.id(&client, accessor).await.doing("Error determining token ID")?;
-        let mut request = client.get(&format!("{}/{id}", TOKEN.one));
+        let accessor = require_accessor(&self.accessor, &self.legacy_id, text)?;
+        let id = TOKEN.id(&client, accessor).await.context("Error determining token ID")?;
+        let mut request = client.get(&format!("{}/{id}", TOKEN.item_path));
         if self.expanded {
             request = request.query("expanded", "true");
         }
         let found = request.fetch::<Value>().await;
-        let found = found.doing(&format!("Error reading token {id:?}"))?;
+        let found = found.context(&format!("Error reading token {id:?}"))?;
         self.style.print(&found, KIND, if self.expanded { expanded } else { token })
     }
 }
 
 /// Returns `-accessor-id`, falling back to the deprecated `-id`. Fails with `missing` if neither is
 /// set.
-pub(super) fn meant<'f>(
+pub(super) fn require_accessor<'f>(
     accessor: &'f str,
-    old_id: &'f str,
+    legacy_id: &'f str,
     missing: &str,
 ) -> Result<&'f str, Failure> {
-    match (accessor, old_id) {
+    match (accessor, legacy_id) {
         ("", "") => Err(Failure::new(missing)),
-        ("", old_id) => Ok(old_id),
+        ("", legacy_id) => Ok(legacy_id),
         (accessor, _) => Ok(accessor),
     }
 }

@@ -5,31 +5,31 @@ use std::fmt::Write;
 use model::acl::TemplatedPolicy;
 use serde_json::Value;
 
-use super::fields::{everywhere, text, variable};
-use super::token_text::head;
+use super::fields::{datacenters_or_all, template_name_variable, text};
+use super::token_text::token_header;
 use crate::output::terminal;
 
 /// Formats a token with all sources of its permissions.
 pub(super) fn expanded(token: &Value, meta: bool) -> String {
-    let mut page = Page { text: head(token, meta).finish(), token };
-    page.grants(token, "", false);
+    let mut writer = ExpandedWriter { text: token_header(token, meta).finish(), token };
+    writer.grants(token, "", false);
     let roles = items(&token["Roles"]);
     if !roles.is_empty() {
-        page.text.push_str("Roles:\n");
+        writer.text.push_str("Roles:\n");
     }
     for link in roles {
-        page.role(link);
+        writer.role(link);
     }
-    page.end();
-    page.text
+    writer.agent_defaults();
+    writer.text
 }
 
-struct Page<'t> {
+struct ExpandedWriter<'t> {
     text: String,
     token: &'t Value,
 }
 
-impl Page<'_> {
+impl ExpandedWriter<'_> {
     fn line(&mut self, indent: &str, text: &str) {
         // Writing to a String cannot fail.
         let _ = writeln!(self.text, "{indent}{}", terminal::line(text));
@@ -42,33 +42,41 @@ impl Page<'_> {
 
     fn grants(&mut self, holder: &Value, indent: &str, is_role: bool) {
         let inner = format!("{indent}\t");
-        self.block(holder, "Policies", indent, |page, link| {
-            let policy = found(&page.token["ExpandedPolicies"], text(link, "ID"));
-            page.line(&inner, &format!("Policy Name: {}", text(policy, "Name")));
-            page.line(&inner, &format!("\tID: {}", text(policy, "ID")));
-            page.described(&inner, text(policy, "Description"), text(policy, "Rules"), true);
+        self.block(holder, "Policies", indent, |writer, link| {
+            let policy = find_by_id(&writer.token["ExpandedPolicies"], text(link, "ID"));
+            writer.line(&inner, &format!("Policy Name: {}", text(policy, "Name")));
+            writer.line(&inner, &format!("\tID: {}", text(policy, "ID")));
+            writer.description_and_rules(
+                &inner,
+                text(policy, "Description"),
+                text(policy, "Rules"),
+                true,
+            );
         });
-        self.block(holder, "ServiceIdentities", indent, |page, identity| {
+        self.block(holder, "ServiceIdentities", indent, |writer, identity| {
             let name = text(identity, "ServiceName");
-            page.line(&inner, &format!("Name: {name} (Datacenters: {})", everywhere(identity)));
-            page.rendered(&inner, "builtin/service", name);
+            writer.line(
+                &inner,
+                &format!("Name: {name} (Datacenters: {})", datacenters_or_all(identity)),
+            );
+            writer.synthetic_policy(&inner, "builtin/service", name);
         });
-        self.block(holder, "NodeIdentities", indent, |page, identity| {
-            let (name, place) = (text(identity, "NodeName"), text(identity, "Datacenter"));
-            page.line(&inner, &format!("Name: {name} (Datacenter: {place})"));
-            page.rendered(&inner, "builtin/node", name);
+        self.block(holder, "NodeIdentities", indent, |writer, identity| {
+            let (name, datacenter) = (text(identity, "NodeName"), text(identity, "Datacenter"));
+            writer.line(&inner, &format!("Name: {name} (Datacenter: {datacenter})"));
+            writer.synthetic_policy(&inner, "builtin/node", name);
         });
         if is_role && items(&holder["TemplatedPolicies"]).is_empty() {
             return;
         }
-        self.block(holder, "TemplatedPolicies", indent, |page, policy| {
-            let (template, name) = (text(policy, "TemplateName"), variable(policy));
-            page.line(&inner, template);
+        self.block(holder, "TemplatedPolicies", indent, |writer, policy| {
+            let (template, name) = (text(policy, "TemplateName"), template_name_variable(policy));
+            writer.line(&inner, template);
             if !name.is_empty() {
-                page.line(&inner, &format!("\tName: {name}"));
+                writer.line(&inner, &format!("\tName: {name}"));
             }
-            page.line(&inner, &format!("\tDatacenters: {}", everywhere(policy)));
-            page.rendered(&inner, template, name);
+            writer.line(&inner, &format!("\tDatacenters: {}", datacenters_or_all(policy)));
+            writer.synthetic_policy(&inner, template, name);
         });
     }
 
@@ -95,29 +103,35 @@ impl Page<'_> {
     }
 
     fn role(&mut self, link: &Value) {
-        let role = found(&self.token["ExpandedRoles"], text(link, "ID")).clone();
+        let role = find_by_id(&self.token["ExpandedRoles"], text(link, "ID")).clone();
         self.line("\t", &format!("Role Name: {}", text(&role, "Name")));
         self.line("\t\t", &format!("ID: {}", text(&role, "ID")));
         self.line("\t\t", &format!("Description: {}", text(&role, "Description")));
         self.grants(&role, "\t\t", true);
     }
 
-    fn rendered(&mut self, indent: &str, template: &str, name: &str) {
+    fn synthetic_policy(&mut self, indent: &str, template: &str, name: &str) {
         let policy = TemplatedPolicy::new(template, Some(name));
-        let about = format!("synthetic policy generated from templated policy: {template}");
-        self.described(indent, &about, &policy.rules(), false);
+        let description = format!("synthetic policy generated from templated policy: {template}");
+        self.description_and_rules(indent, &description, &policy.rules(), false);
     }
 
     /// Writes a description and rules. Handwritten rules need a leading line break; generated rules
     /// already start with one.
-    fn described(&mut self, indent: &str, description: &str, rules: &str, is_written: bool) {
+    fn description_and_rules(
+        &mut self,
+        indent: &str,
+        description: &str,
+        rules: &str,
+        is_handwritten: bool,
+    ) {
         self.line(indent, &format!("\tDescription: {description}"));
         let rules = rules.replace('\n', &format!("\n{indent}\t\t"));
-        let gap = if is_written { format!("\n{indent}\t\t") } else { String::new() };
+        let gap = if is_handwritten { format!("\n{indent}\t\t") } else { String::new() };
         self.lines(indent, &format!("\tRules:{gap}{rules}\n"));
     }
 
-    fn end(&mut self) {
+    fn agent_defaults(&mut self) {
         let (default, down) =
             (text(self.token, "AgentACLDefaultPolicy"), text(self.token, "AgentACLDownPolicy"));
         let agent = text(self.token, "ResolvedByAgent");
@@ -145,6 +159,6 @@ fn items(list: &Value) -> &[Value] {
 }
 
 /// Returns the list item with this ID, or JSON `null`.
-fn found<'v>(list: &'v Value, id: &str) -> &'v Value {
+fn find_by_id<'v>(list: &'v Value, id: &str) -> &'v Value {
     items(list).iter().find(|object| text(object, "ID") == id).unwrap_or(&Value::Null)
 }

@@ -4,43 +4,43 @@ use serde_json::{Value, json};
 
 use super::grants::{links, nodes, services};
 use super::json::TOKEN as KIND;
-use super::lookup::{Noun, POLICY, ROLE, TOKEN};
-use super::style::Style;
+use super::lookup::{ObjectKind, POLICY, ROLE, TOKEN};
+use super::style::OutputFlags;
 use super::templates;
-use super::token::{ACCESSOR, OLD_ID, meant};
+use super::token::{ACCESSOR_HELP, LEGACY_ID_HELP, require_accessor};
 use super::token_text::token;
 use crate::client::Client;
-use crate::client::flags::{ClientFlags, Groups};
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::environment::Environment;
 use crate::goflag::FlagSet;
-use crate::help::Page;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Call, Verb};
+use crate::help::HelpPage;
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, Subcommand};
 
 /// Flags that append or replace templated policies.
 #[derive(Default)]
 pub(super) struct TemplateChange {
-    added: String,
-    added_file: String,
-    new: String,
-    new_file: String,
+    append_name: String,
+    append_file: String,
+    replace_name: String,
+    replace_file: String,
 }
 
 impl TemplateChange {
     pub(super) fn bind<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         let doc = "Templated policy to add to the existing ones. Set its variables with -var.";
-        set.string(&mut self.added, "append-templated-policy", doc);
+        set.string(&mut self.append_name, "append-templated-policy", doc);
         let doc = "Path to a file of templated policies to add to the existing ones.";
-        set.string(&mut self.added_file, "append-templated-policy-file", doc);
+        set.string(&mut self.append_file, "append-templated-policy-file", doc);
         let doc = "Templated policy that replaces all existing ones. Set its variables with -var.";
-        set.string(&mut self.new, "replace-templated-policy", doc);
+        set.string(&mut self.replace_name, "replace-templated-policy", doc);
         let doc = "Path to a file of templated policies that replace all existing ones.";
-        set.string(&mut self.new_file, "replace-templated-policy-file", doc);
+        set.string(&mut self.replace_file, "replace-templated-policy-file", doc);
     }
 
     /// Returns `true` if the existing templated policies are to be replaced.
     pub(super) const fn replaces(&self) -> bool {
-        !self.new.is_empty() || !self.new_file.is_empty()
+        !self.replace_name.is_empty() || !self.replace_file.is_empty()
     }
 
     pub(super) fn read(
@@ -48,30 +48,37 @@ impl TemplateChange {
         environment: &Environment,
         variables: &[String],
     ) -> Result<Vec<Value>, Failure> {
-        let adds = !self.added.is_empty() || !self.added_file.is_empty();
+        let adds = !self.append_name.is_empty() || !self.append_file.is_empty();
         match (adds, self.replaces()) {
-            (true, true) => Err(both("templated-policy", "replace-templated-policy")),
-            (_, true) => templates::read(environment, &self.new, &self.new_file, variables),
-            _ => templates::read(environment, &self.added, &self.added_file, variables),
+            (true, true) => Err(conflicting_flags("templated-policy", "replace-templated-policy")),
+            (_, true) => {
+                templates::read(environment, &self.replace_name, &self.replace_file, variables)
+            }
+            _ => templates::read(environment, &self.append_name, &self.append_file, variables),
         }
     }
 }
 
-fn both(added: &str, replaced: &str) -> Failure {
+fn conflicting_flags(added: &str, replaced: &str) -> Failure {
     Failure::new(format!(
         "Cannot combine the use of -append-{added} with -{replaced}: the first appends to the existing list, the second replaces it"
     ))
 }
 
 /// Replaces `list` with `new`, or appends `new` to it, skipping duplicates. Items are duplicates if
-/// they match on any field in `same_by`, or, if that is empty, are equal.
-pub(super) fn replace_or_add(list: &mut Value, new: Vec<Value>, replaces: bool, same_by: &[&str]) {
+/// they match on any field in `key_fields`, or, if that is empty, are equal.
+pub(super) fn replace_or_add(
+    list: &mut Value,
+    new: Vec<Value>,
+    replaces: bool,
+    key_fields: &[&str],
+) {
     if replaces || !list.is_array() {
         *list = json!([]);
     }
     let Some(items) = list.as_array_mut() else { return };
     for item in new {
-        let is_same = |other: &Value| match same_by {
+        let is_same = |other: &Value| match key_fields {
             [] => *other == item,
             fields => fields.iter().any(|field| {
                 item.get(*field).is_some_and(|value| other.get(*field) == Some(value))
@@ -79,7 +86,7 @@ pub(super) fn replace_or_add(list: &mut Value, new: Vec<Value>, replaces: bool, 
         };
         match items.iter_mut().find(|other| is_same(other)) {
             // A service identity may have new datacenters; a duplicate link is left unchanged.
-            Some(other) if same_by == ["ServiceName"] => *other = item,
+            Some(other) if key_fields == ["ServiceName"] => *other = item,
             Some(_) => {}
             None => items.push(item),
         }
@@ -98,17 +105,25 @@ struct LinkChange {
 }
 
 impl LinkChange {
-    async fn apply(&self, client: &Client, noun: Noun, list: &mut Value) -> Result<(), Failure> {
+    async fn apply(
+        &self,
+        client: &Client,
+        kind: ObjectKind,
+        list: &mut Value,
+    ) -> Result<(), Failure> {
         let replaces = !self.ids.is_empty() || !self.names.is_empty();
         let adds = !self.added_ids.is_empty() || !self.added_names.is_empty();
         if replaces && adds {
-            return Err(both(&format!("{}-…", noun.word), &format!("{}-…", noun.word)));
+            return Err(conflicting_flags(
+                &format!("{}-…", kind.label),
+                &format!("{}-…", kind.label),
+            ));
         }
         let (names, ids) = match replaces {
             true => (&self.names, &self.ids),
             false => (&self.added_names, &self.added_ids),
         };
-        let new = links(client, noun, names, ids).await?;
+        let new = links(client, kind, names, ids).await?;
         replace_or_add(list, new, replaces && !self.merge, &["ID", "Name"]);
         Ok(())
     }
@@ -128,14 +143,14 @@ impl IdentityChange {
         list: &mut Value,
         kind: &str,
         read: fn(&[String]) -> Result<Vec<Value>, Failure>,
-        same_by: &[&str],
+        key_fields: &[&str],
     ) -> Result<(), Failure> {
         let replaces = !self.names.is_empty();
         if replaces && !self.added.is_empty() {
-            return Err(both(kind, kind));
+            return Err(conflicting_flags(kind, kind));
         }
         let new = read(if replaces { &self.names } else { &self.added })?;
-        replace_or_add(list, new, replaces && !self.merge, same_by);
+        replace_or_add(list, new, replaces && !self.merge, key_fields);
         Ok(())
     }
 }
@@ -143,9 +158,9 @@ impl IdentityChange {
 #[derive(Default)]
 pub(crate) struct TokenUpdate {
     http: ClientFlags,
-    style: Style,
+    style: OutputFlags,
     accessor: String,
-    old_id: String,
+    legacy_id: String,
     description: String,
     policies: LinkChange,
     roles: LinkChange,
@@ -155,8 +170,8 @@ pub(crate) struct TokenUpdate {
     variables: Vec<String>,
 }
 
-impl Verb for TokenUpdate {
-    const PAGE: Page = Page {
+impl Subcommand for TokenUpdate {
+    const PAGE: HelpPage = HelpPage {
         path: "acl token update",
         synopsis: "Update a token",
         usage: &["-accessor-id <accessor> [options]"],
@@ -169,43 +184,45 @@ impl Verb for TokenUpdate {
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        const NEW: &str = "Replace the token's existing entries of this kind. Can be repeated.";
-        const ADDED: &str = "Add to the token's existing entries of this kind. Can be repeated.";
-        const MERGE: &str = "Deprecated: add to the existing entries instead of replacing them. Use the \
+        const REPLACE_HELP: &str =
+            "Replace the token's existing entries of this kind. Can be repeated.";
+        const APPEND_HELP: &str =
+            "Add to the token's existing entries of this kind. Can be repeated.";
+        const MERGE_HELP: &str = "Deprecated: add to the existing entries instead of replacing them. Use the \
              -append-… flags.";
-        self.http.bind(set, Groups::CSM);
+        self.http.bind(set, FlagGroups::SERVER_TENANCY);
         self.style.bind(set);
-        set.string(&mut self.accessor, "accessor-id", ACCESSOR);
-        set.string(&mut self.old_id, "id", OLD_ID);
+        set.string(&mut self.accessor, "accessor-id", ACCESSOR_HELP);
+        set.string(&mut self.legacy_id, "id", LEGACY_ID_HELP);
         set.string(&mut self.description, "description", "Description of the token.");
-        set.list(&mut self.policies.ids, "policy-id", NEW);
-        set.list(&mut self.policies.names, "policy-name", NEW);
-        set.list(&mut self.policies.added_ids, "append-policy-id", ADDED);
-        set.list(&mut self.policies.added_names, "append-policy-name", ADDED);
-        set.switch(&mut self.policies.merge, "merge-policies", MERGE);
-        set.list(&mut self.roles.ids, "role-id", NEW);
-        set.list(&mut self.roles.names, "role-name", NEW);
-        set.list(&mut self.roles.added_ids, "append-role-id", ADDED);
-        set.list(&mut self.roles.added_names, "append-role-name", ADDED);
-        set.switch(&mut self.roles.merge, "merge-roles", MERGE);
-        set.list(&mut self.services.names, "service-identity", NEW);
-        set.list(&mut self.services.added, "append-service-identity", ADDED);
-        set.switch(&mut self.services.merge, "merge-service-identities", MERGE);
-        set.list(&mut self.nodes.names, "node-identity", NEW);
-        set.list(&mut self.nodes.added, "append-node-identity", ADDED);
-        set.switch(&mut self.nodes.merge, "merge-node-identities", MERGE);
+        set.list(&mut self.policies.ids, "policy-id", REPLACE_HELP);
+        set.list(&mut self.policies.names, "policy-name", REPLACE_HELP);
+        set.list(&mut self.policies.added_ids, "append-policy-id", APPEND_HELP);
+        set.list(&mut self.policies.added_names, "append-policy-name", APPEND_HELP);
+        set.switch(&mut self.policies.merge, "merge-policies", MERGE_HELP);
+        set.list(&mut self.roles.ids, "role-id", REPLACE_HELP);
+        set.list(&mut self.roles.names, "role-name", REPLACE_HELP);
+        set.list(&mut self.roles.added_ids, "append-role-id", APPEND_HELP);
+        set.list(&mut self.roles.added_names, "append-role-name", APPEND_HELP);
+        set.switch(&mut self.roles.merge, "merge-roles", MERGE_HELP);
+        set.list(&mut self.services.names, "service-identity", REPLACE_HELP);
+        set.list(&mut self.services.added, "append-service-identity", APPEND_HELP);
+        set.switch(&mut self.services.merge, "merge-service-identities", MERGE_HELP);
+        set.list(&mut self.nodes.names, "node-identity", REPLACE_HELP);
+        set.list(&mut self.nodes.added, "append-node-identity", APPEND_HELP);
+        set.switch(&mut self.nodes.merge, "merge-node-identities", MERGE_HELP);
         self.templates.bind(set);
         set.list(&mut self.variables, "var", "Variable for the templated policy, as NAME:VALUE.");
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let missing = "Cannot update a token without specifying the -accessor-id parameter";
-        let accessor = meant(&self.accessor, &self.old_id, missing)?;
+        let accessor = require_accessor(&self.accessor, &self.legacy_id, missing)?;
         let client = call.client(&self.http)?;
-        let id = TOKEN.id(&client, accessor).await.doing("Error determining token ID")?;
-        let path = format!("{}/{id}", TOKEN.one);
-        let stored = client.get(&path).fetch::<Value>().await;
-        let mut body = stored.doing("Error when retrieving current token")?;
+        let id = TOKEN.id(&client, accessor).await.context("Error determining token ID")?;
+        let path = format!("{}/{id}", TOKEN.item_path);
+        let current = client.get(&path).fetch::<Value>().await;
+        let mut body = current.context("Error when retrieving current token")?;
         // A caller who may not read the secret can still update the other fields.
         if body["SecretID"] == model::acl::REDACTED {
             body["SecretID"] = json!("");
@@ -222,7 +239,7 @@ impl Verb for TokenUpdate {
         let replaces = self.templates.replaces();
         replace_or_add(&mut body["TemplatedPolicies"], templates, replaces, &[]);
         let updated = client.put(&path).json(&body).fetch::<Value>().await;
-        let updated = updated.doing(&format!("Failed to update token {id}"))?;
+        let updated = updated.context(&format!("Failed to update token {id}"))?;
         self.style.print(&updated, KIND, token)
     }
 }

@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 use model::{Node, Str};
 use serde::Deserialize;
 
-use super::with_meta;
-use crate::client::flags::{ClientFlags, Groups};
+use super::with_node_meta;
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::client::{Client, ClientError};
 use crate::goflag::FlagSet;
-use crate::help::Page;
+use crate::help::HelpPage;
 use crate::input;
 use crate::output::columns;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Arguments, Call, Verb};
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 
 #[derive(Default)]
 pub(crate) struct Nodes {
@@ -25,8 +25,8 @@ pub(crate) struct Nodes {
     service: String,
 }
 
-impl Verb for Nodes {
-    const PAGE: Page = Page {
+impl Subcommand for Nodes {
+    const PAGE: HelpPage = HelpPage {
         path: "catalog nodes",
         synopsis: "List nodes in the catalog",
         usage: &["[options]"],
@@ -37,10 +37,10 @@ impl Verb for Nodes {
             "$ consul catalog nodes -service=web -node-meta=rack=7",
         ],
     };
-    const ARGUMENTS: Arguments = Arguments::Refused;
+    const ARGUMENTS: PositionalArgs = PositionalArgs::Rejected;
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CSP);
+        self.http.bind(set, FlagGroups::SERVER_PARTITION);
         set.switch(
             &mut self.detailed,
             "detailed",
@@ -58,24 +58,24 @@ impl Verb for Nodes {
             "Sort by estimated round-trip time from this node. Use _agent for the agent's own \
              node.",
         );
-        set.pairs(&mut self.node_meta, "node-meta", super::NODE_META);
+        set.pairs(&mut self.node_meta, "node-meta", super::NODE_META_HELP);
         set.string(&mut self.service, "service", "List only nodes that run this service.");
     }
 
-    async fn run(mut self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(mut self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         if !self.filter.is_empty() {
-            self.filter = input::text(input::word(call.environment, &self.filter))
-                .doing("Could not process filter argument")?;
+            self.filter = input::text(input::data_arg(call.environment, &self.filter))
+                .context("Could not process filter argument")?;
         }
         let client = call.client(&self.http)?;
-        let nodes = self.fetch(&client).await.doing(if self.service.is_empty() {
+        let nodes = self.fetch(&client).await.context(if self.service.is_empty() {
             "Error listing nodes"
         } else {
             "Error listing nodes for service"
         })?;
         if nodes.is_empty() {
             let text = "No nodes match the given query - try expanding your search.";
-            return Ok(Report::silent().remark(text));
+            return Ok(Report::silent().notice(text));
         }
         Ok(Report::text(table(&nodes, self.detailed)))
     }
@@ -97,12 +97,12 @@ impl Nodes {
             service => format!("/v1/catalog/service/{service}"),
         };
         let request = client.get(&path).query_opt("near", &self.near);
-        let request = with_meta(request, &self.node_meta).query_opt("filter", &self.filter);
-        let answer = request.send_ok().await?;
+        let request = with_node_meta(request, &self.node_meta).query_opt("filter", &self.filter);
+        let response = request.send_ok().await?;
         if self.service.is_empty() {
-            return answer.json();
+            return response.json();
         }
-        let instances: Vec<Instance> = answer.json()?;
+        let instances: Vec<Instance> = response.json()?;
         let node = |instance: Instance| Node {
             meta: instance.meta.unwrap_or_default().into(),
             ..instance.node

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 
-use super::with_meta;
+use super::with_node_meta;
 use crate::client::Client;
-use crate::client::flags::{ClientFlags, Groups};
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
-use crate::help::Page;
+use crate::help::HelpPage;
 use crate::output::columns;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Arguments, Call, Verb};
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 
 #[derive(Default)]
 pub(crate) struct Services {
@@ -24,8 +24,8 @@ pub(crate) struct Services {
 /// Tags by service name.
 type TagsByName = BTreeMap<String, Vec<String>>;
 
-impl Verb for Services {
-    const PAGE: Page = Page {
+impl Subcommand for Services {
+    const PAGE: HelpPage = HelpPage {
         path: "catalog services",
         synopsis: "List services in the catalog",
         usage: &["[options]"],
@@ -35,25 +35,25 @@ impl Verb for Services {
             "$ consul catalog services -node=web-1 -tags",
         ],
     };
-    const ARGUMENTS: Arguments = Arguments::Refused;
+    const ARGUMENTS: PositionalArgs = PositionalArgs::Rejected;
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CSM);
+        self.http.bind(set, FlagGroups::SERVER_TENANCY);
         set.string(
             &mut self.node,
             "node",
             "List only the services on this node, given by name or ID.",
         );
-        set.pairs(&mut self.node_meta, "node-meta", super::NODE_META);
+        set.pairs(&mut self.node_meta, "node-meta", super::NODE_META_HELP);
         set.switch(&mut self.tags, "tags", "Show each service's tags next to its name.");
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let client = call.client(&self.http)?;
         let services = self.fetch(&client).await?;
         if services.is_empty() {
             let text = "No services match the given query - try expanding your search.";
-            return Ok(Report::silent().remark(text));
+            return Ok(Report::silent().notice(text));
         }
         if !self.tags {
             return Ok(Report::lines(services.into_keys()));
@@ -70,7 +70,7 @@ impl Verb for Services {
 /// Response of `/v1/catalog/node/…`.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct OnNode {
+struct NodeServices {
     services: Option<BTreeMap<String, Instance>>,
 }
 
@@ -85,14 +85,15 @@ impl Services {
     async fn fetch(&self, client: &Client) -> Result<TagsByName, Failure> {
         if self.node.is_empty() {
             let request = client.get("/v1/catalog/services");
-            let answer = with_meta(request, &self.node_meta).send_ok().await;
-            let listing = "Error listing services";
-            return answer.and_then(|answer| answer.json()).doing(listing);
+            let response = with_node_meta(request, &self.node_meta).send_ok().await;
+            let context = "Error listing services";
+            return response.and_then(|response| response.json()).context(context);
         }
         let request = client.get(&format!("/v1/catalog/node/{}", self.node));
-        let answer = with_meta(request, &self.node_meta).send_ok().await;
-        let node: Option<OnNode> =
-            answer.and_then(|answer| answer.json()).doing("Error listing services for node")?;
+        let response = with_node_meta(request, &self.node_meta).send_ok().await;
+        let node: Option<NodeServices> = response
+            .and_then(|response| response.json())
+            .context("Error listing services for node")?;
         let mut services = TagsByName::new();
         for instance in node.and_then(|node| node.services).unwrap_or_default().into_values() {
             services.entry(instance.service).or_default().extend(instance.tags.unwrap_or_default());

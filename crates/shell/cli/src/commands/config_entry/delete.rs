@@ -2,13 +2,13 @@
 
 use super::entry::decode_file;
 use super::required;
-use crate::client::flags::{ClientFlags, Groups};
-use crate::flags::cas::Cas;
+use crate::client::flags::{ClientFlags, FlagGroups};
+use crate::flags::cas::CasFlags;
 use crate::goflag::FlagSet;
-use crate::help::Page;
+use crate::help::HelpPage;
 use crate::input;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Call, Verb};
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, Subcommand};
 
 #[derive(Default)]
 pub(crate) struct Delete {
@@ -16,11 +16,11 @@ pub(crate) struct Delete {
     filename: String,
     kind: String,
     name: String,
-    cas: Cas,
+    cas: CasFlags,
 }
 
-impl Verb for Delete {
-    const PAGE: Page = Page {
+impl Subcommand for Delete {
+    const PAGE: HelpPage = HelpPage {
         path: "config delete",
         synopsis: "Delete a config entry",
         usage: &["[options] ([-kind <config kind> -name <config name>] | [-filename <file>])"],
@@ -32,7 +32,7 @@ impl Verb for Delete {
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CSM);
+        self.http.bind(set, FlagGroups::SERVER_TENANCY);
         set.string(
             &mut self.filename,
             "filename",
@@ -44,47 +44,47 @@ impl Verb for Delete {
         self.cas.bind(set, doc);
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
-        self.check()?;
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
+        self.validate_flags()?;
         let (kind, name) = self.target(call)?;
-        let which = format!("{kind}/{name}");
+        let entry_id = format!("{kind}/{name}");
         let client = call.client(&self.http)?;
         let request = self.cas.apply(client.delete(&format!("/v1/config/{kind}/{name}")));
-        let answer =
-            request.send_ok().await.doing(&format!("Error deleting config entry {which}"))?;
+        let response =
+            request.send_ok().await.context(&format!("Error deleting config entry {entry_id}"))?;
         // The agent responds with `true` or `false` only for a check-and-set.
-        if self.cas.wanted && !answer.json::<bool>().unwrap_or(false) {
-            return Err(Failure::new(format!("Config entry not deleted: {which}")));
+        if self.cas.enabled && !response.json::<bool>().unwrap_or(false) {
+            return Err(Failure::new(format!("Config entry not deleted: {entry_id}")));
         }
-        Ok(Report::line(format!("Config entry deleted: {which}")))
+        Ok(Report::line(format!("Config entry deleted: {entry_id}")))
     }
 }
 
 impl Delete {
-    fn check(&self) -> Result<(), Failure> {
-        let named = !self.kind.is_empty() || !self.name.is_empty();
-        let wrong = if self.filename.is_empty() && !named {
+    fn validate_flags(&self) -> Result<(), Failure> {
+        let has_kind_or_name = !self.kind.is_empty() || !self.name.is_empty();
+        let message = if self.filename.is_empty() && !has_kind_or_name {
             "Must specify the -kind or -filename parameter"
-        } else if !self.filename.is_empty() && named {
+        } else if !self.filename.is_empty() && has_kind_or_name {
             "filename can't be used with kind or name"
-        } else if self.cas.wanted && self.cas.index == 0 {
+        } else if self.cas.enabled && self.cas.index == 0 {
             "Must specify a -modify-index greater than 0 with -cas"
-        } else if !self.cas.wanted && self.cas.index != 0 {
+        } else if !self.cas.enabled && self.cas.index != 0 {
             "Cannot specify -modify-index without -cas"
         } else {
             return Ok(());
         };
-        Err(Failure::new(wrong))
+        Err(Failure::new(message))
     }
 
-    fn target(&self, call: &mut Call<'_>) -> Result<(String, String), Failure> {
+    fn target(&self, call: &mut Invocation<'_>) -> Result<(String, String), Failure> {
         if self.filename.is_empty() {
             let kind = required(&self.kind, "kind")?;
             return Ok((kind.to_owned(), required(&self.name, "name")?.to_owned()));
         }
         let text = input::text(input::path(call.environment, &self.filename));
-        let entry = decode_file(&self.filename, &text.doing("Failed to load data")?)
-            .doing("Failed to decode config entry input")?;
+        let entry = decode_file(&self.filename, &text.context("Failed to load data")?)
+            .context("Failed to decode config entry input")?;
         Ok((entry.kind, entry.name))
     }
 }

@@ -9,7 +9,7 @@ use syntax::{
 
 /// A parsed config entry: its kind and name for messages, and the body to send.
 #[derive(Debug, PartialEq)]
-pub(super) struct TypedEntry {
+pub(super) struct ParsedEntry {
     pub(super) kind: String,
     /// Empty if the input omits the name.
     pub(super) name: String,
@@ -25,12 +25,12 @@ pub(super) enum EntryError {
     Syntax(#[from] HclError),
     /// The input is well-formed but not a valid config entry.
     #[error(transparent)]
-    Meaning(#[from] DecodeError),
+    Invalid(#[from] DecodeError),
 }
 
 /// Keys that Consul's client accepts but that the cluster may not support. They are sent for the
 /// agent to validate.
-const LEFT_TO_THE_AGENT: &[&str] = &[
+const AGENT_VALIDATED_KEYS: &[&str] = &[
     "JWT",
     "LegacyCreateTime",
     "LegacyID",
@@ -47,7 +47,7 @@ const LEFT_TO_THE_AGENT: &[&str] = &[
 /// # Errors
 /// Uses Consul's wording, which omits the file name. Only our own illegal-character errors include
 /// it.
-pub(super) fn decode_file(path: &str, text: &str) -> Result<TypedEntry, String> {
+pub(super) fn decode_file(path: &str, text: &str) -> Result<ParsedEntry, String> {
     decode_entry(text).map_err(|error| match error {
         EntryError::Syntax(HclError { line, column, message, kind })
             if path != "-" && kind == HclErrorKind::LookalikeCharacter =>
@@ -62,15 +62,16 @@ pub(super) fn decode_file(path: &str, text: &str) -> Result<TypedEntry, String> 
 ///
 /// # Errors
 /// All unknown keys are reported together.
-pub(super) fn decode_entry(text: &str) -> Result<TypedEntry, EntryError> {
+pub(super) fn decode_entry(text: &str) -> Result<ParsedEntry, EntryError> {
     let body = hcl::parse(text)?;
     match ConfigEntry::decode(&body) {
         // Let the agent explain why a kind cannot be written.
         Ok(_) | Err(DecodeError::Unwritable(_)) => {}
         Err(DecodeError::Problems(Problems(problems))) => {
-            let ours: Vec<_> = problems.into_iter().filter(|p| !left_to_the_agent(p)).collect();
-            if !ours.is_empty() {
-                return Err(DecodeError::Problems(Problems(ours)).into());
+            let unknown_locally: Vec<_> =
+                problems.into_iter().filter(|p| !is_agent_validated(p)).collect();
+            if !unknown_locally.is_empty() {
+                return Err(DecodeError::Problems(Problems(unknown_locally)).into());
             }
         }
         Err(error) => return Err(error.into()),
@@ -78,13 +79,13 @@ pub(super) fn decode_entry(text: &str) -> Result<TypedEntry, EntryError> {
     let field = |name| find(&body, name).and_then(Value::as_str).unwrap_or_default().to_owned();
     let kind = field("Kind");
     let name = if kind == "mesh" { kind.clone() } else { field("Name") };
-    Ok(TypedEntry { kind, name, body })
+    Ok(ParsedEntry { kind, name, body })
 }
 
-fn left_to_the_agent(problem: &Problem) -> bool {
+fn is_agent_validated(problem: &Problem) -> bool {
     let Problem::Unknown { path, .. } = problem else { return false };
     let key = path.rsplit('.').next().unwrap_or(path);
-    LEFT_TO_THE_AGENT.iter().any(|known| is_spelling_of(key, known))
+    AGENT_VALIDATED_KEYS.iter().any(|known| is_spelling_of(key, known))
 }
 
 /// Looks up a top-level key in any spelling that Consul accepts.
@@ -92,12 +93,13 @@ fn find<'a>(body: &'a Value, name: &str) -> Option<&'a Value> {
     body.as_object()?.iter().find(|(key, _)| is_spelling_of(key, name)).map(|(_, value)| value)
 }
 
-impl TypedEntry {
+impl ParsedEntry {
     /// Returns a warning if the entry weakens mutual TLS.
     pub(super) fn warning(&self) -> Option<&'static str> {
-        let is = |name, value: &dyn Fn(&Value) -> bool| find(&self.body, name).is_some_and(value);
-        let permissive = is("MutualTLSMode", &|value| value == "permissive");
-        let enabling = is("AllowEnablingPermissiveMutualTLS", &|value| {
+        let field_matches =
+            |name, value: &dyn Fn(&Value) -> bool| find(&self.body, name).is_some_and(value);
+        let permissive = field_matches("MutualTLSMode", &|value| value == "permissive");
+        let enabling = field_matches("AllowEnablingPermissiveMutualTLS", &|value| {
             value == &Value::Bool(true) || value == "true"
         });
         match self.kind.as_str() {
@@ -125,7 +127,7 @@ const SOURCE_ORDER: &[&str] =
     &["Name", "Peer", "Partition", "Namespace", "SamenessGroup", "Action", "Permissions"];
 
 /// Prepares an entry for `config read`: removes the hash and orders keys as Consul's CLI does.
-pub(super) fn printed(mut entry: Value) -> Value {
+pub(super) fn for_display(mut entry: Value) -> Value {
     if let Some(object) = entry.as_object_mut() {
         object.shift_remove("Hash");
     }
@@ -152,7 +154,7 @@ fn reordered(mut object: Map<String, Value>) -> Map<String, Value> {
 
 #[cfg(test)]
 mod tests {
-    use super::{decode_entry, printed};
+    use super::{decode_entry, for_display};
     use serde_json::{Value, json};
 
     fn error(text: &str) -> String {
@@ -228,7 +230,7 @@ mod tests {
             "CreateIndex": 1,
         });
         let text = r#"{"Kind":"service-intentions","Sources":[{"Name":"a","Peer":"p","Action":"allow","Type":"consul"}],"CreateIndex":1}"#;
-        assert_eq!(printed(entry).to_string(), text);
-        assert_eq!(printed(Value::Null), Value::Null);
+        assert_eq!(for_display(entry).to_string(), text);
+        assert_eq!(for_display(Value::Null), Value::Null);
     }
 }

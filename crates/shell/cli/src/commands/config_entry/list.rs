@@ -3,11 +3,11 @@
 use serde_json::Value;
 
 use super::required;
-use crate::client::flags::{ClientFlags, Groups};
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
-use crate::help::Page;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Call, Verb};
+use crate::help::HelpPage;
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, Subcommand};
 
 #[derive(Default)]
 pub(crate) struct List {
@@ -16,8 +16,8 @@ pub(crate) struct List {
     filter: String,
 }
 
-impl Verb for List {
-    const PAGE: Page = Page {
+impl Subcommand for List {
+    const PAGE: HelpPage = HelpPage {
         path: "config list",
         synopsis: "List config entries of one kind",
         usage: &["[options] -kind <config kind>"],
@@ -28,12 +28,12 @@ impl Verb for List {
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CSM);
+        self.http.bind(set, FlagGroups::SERVER_TENANCY);
         set.string(&mut self.kind, "kind", "(Required) Kind of config entry to list.");
         set.string(&mut self.filter, "filter", "Filter expression that entries must match.");
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let kind = required(&self.kind, "kind")?;
         let client = call.client(&self.http)?;
         let entries: Vec<Value> = client
@@ -41,7 +41,7 @@ impl Verb for List {
             .query_opt("filter", &self.filter)
             .fetch()
             .await
-            .doing(&format!("Error listing config entries for kind \"{kind}\""))?;
+            .context(&format!("Error listing config entries for kind \"{kind}\""))?;
         // A `mesh` entry has no `Name`; it is named after its kind.
         Ok(Report::lines(entries.iter().map(|entry| entry["Name"].as_str().unwrap_or(kind))))
     }

@@ -1,13 +1,13 @@
 //! `consul config read`.
 
-use super::entry::printed;
+use super::entry::for_display;
 use super::required;
-use crate::client::flags::{ClientFlags, Groups};
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
-use crate::help::Page;
+use crate::help::HelpPage;
 use crate::output::go_json::Layout;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Call, Verb};
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, Subcommand};
 
 #[derive(Default)]
 pub(crate) struct Read {
@@ -16,8 +16,8 @@ pub(crate) struct Read {
     name: String,
 }
 
-impl Verb for Read {
-    const PAGE: Page = Page {
+impl Subcommand for Read {
+    const PAGE: HelpPage = HelpPage {
         path: "config read",
         synopsis: "Show a config entry",
         usage: &["[options] -kind <config kind> -name <config name>"],
@@ -28,12 +28,12 @@ impl Verb for Read {
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CSM);
+        self.http.bind(set, FlagGroups::SERVER_TENANCY);
         set.string(&mut self.kind, "kind", "(Required) Kind of the config entry.");
         set.string(&mut self.name, "name", "(Required) Name of the config entry.");
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let kind = required(&self.kind, "kind")?;
         let name = required(&self.name, "name")?;
         let client = call.client(&self.http)?;
@@ -41,8 +41,8 @@ impl Verb for Read {
             .get(&format!("/v1/config/{kind}/{name}"))
             .send_ok()
             .await
-            .and_then(|answer| answer.value())
-            .doing(&format!("Error reading config entry {kind}/{name}"))?;
-        Ok(Report::json(&printed(entry), Layout::Indented("    ")))
+            .and_then(|response| response.value())
+            .context(&format!("Error reading config entry {kind}/{name}"))?;
+        Ok(Report::json(&for_display(entry), Layout::Indented("    ")))
     }
 }

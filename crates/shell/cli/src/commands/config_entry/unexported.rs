@@ -13,14 +13,19 @@ use crate::client::Client;
 
 /// Returns one warning for each peer that is a source of the written intentions although the
 /// service is not exported to it. Read failures yield no warnings, since the write has already
-/// succeeded. `place` is the request's tenancy, used where the entry specifies none.
-pub(super) async fn remarks(client: &Client, written: &Value, place: Tenancy) -> Vec<String> {
+/// succeeded. `request_tenancy` is the request's tenancy, used where the entry specifies none.
+pub(super) async fn export_warnings(
+    client: &Client,
+    written: &Value,
+    request_tenancy: Tenancy,
+) -> Vec<String> {
     let Ok(mut entry) = ConfigEntry::decode(written) else { return Vec::new() };
     if let Some(ServiceIntentions { tenancy, .. }) = ServiceIntentions::of(&entry) {
-        let or = |own: &Str, else_: Str| if own.is_empty() { else_ } else { own.clone() };
+        let or_default =
+            |value: &Str, fallback: Str| if value.is_empty() { fallback } else { value.clone() };
         entry.set_tenancy(&Tenancy {
-            partition: or(tenancy.partition(), place.partition),
-            namespace: or(tenancy.namespace(), place.namespace),
+            partition: or_default(tenancy.partition(), request_tenancy.partition),
+            namespace: or_default(tenancy.namespace(), request_tenancy.namespace),
         });
     }
     let Some(intentions) = ServiceIntentions::of(&entry) else { return Vec::new() };
@@ -36,32 +41,42 @@ pub(super) async fn remarks(client: &Client, written: &Value, place: Tenancy) ->
     let partition = intentions.tenancy.partition();
     let request = client
         .get(&format!("/v1/config/exported-services/{partition}"))
-        .instead("partition", if &**partition == DEFAULT { "" } else { partition });
+        .override_query("partition", if &**partition == DEFAULT { "" } else { partition });
     let exports = match request.find().await {
-        Ok(Some(answer)) => match answer.json::<ConfigEntry>() {
+        Ok(Some(response)) => match response.json::<ConfigEntry>() {
             Ok(entry) => ExportedServices::of(&entry).cloned(),
             Err(_) => return Vec::new(),
         },
         Ok(None) => None,
         Err(_) => return Vec::new(),
     };
-    let missing = peers.into_iter().filter(|peer| !sees(exports.as_ref(), intentions, peer));
-    missing.map(|peer| remark(exports.as_ref(), intentions, peer)).collect()
+    let missing =
+        peers.into_iter().filter(|peer| !is_exported_to(exports.as_ref(), intentions, peer));
+    missing.map(|peer| export_warning(exports.as_ref(), intentions, peer)).collect()
 }
 
-fn sees(exports: Option<&ExportedServices>, wanted: &ServiceIntentions, peer: &str) -> bool {
-    let namespace = wanted.tenancy.namespace();
+fn is_exported_to(
+    exports: Option<&ExportedServices>,
+    intentions: &ServiceIntentions,
+    peer: &str,
+) -> bool {
+    let namespace = intentions.tenancy.namespace();
     let mut services = exports.into_iter().flat_map(|entry| &entry.services);
     services.any(|service| {
-        let own = if service.namespace.is_empty() { DEFAULT } else { &service.namespace };
-        (own == "*" || own == &**namespace)
-            && (&*service.name == "*" || service.name.eq_ignore_ascii_case(&wanted.name))
+        let service_namespace =
+            if service.namespace.is_empty() { DEFAULT } else { &service.namespace };
+        (service_namespace == "*" || service_namespace == &**namespace)
+            && (&*service.name == "*" || service.name.eq_ignore_ascii_case(&intentions.name))
             && service.consumers.iter().any(|consumer| &*consumer.peer == peer)
     })
 }
 
-fn remark(exports: Option<&ExportedServices>, wanted: &ServiceIntentions, peer: &str) -> String {
-    let (name, partition) = (&wanted.name, wanted.tenancy.partition());
+fn export_warning(
+    exports: Option<&ExportedServices>,
+    intentions: &ServiceIntentions,
+    peer: &str,
+) -> String {
+    let (name, partition) = (&intentions.name, intentions.tenancy.partition());
     let reason = match exports {
         None => format!("there is no entry exported-services/{partition}"),
         Some(entry) => {

@@ -4,23 +4,23 @@ use model::{Str, Tenancy, tenancy::default_name};
 
 use super::entry::decode_file;
 use super::unexported;
-use crate::client::flags::{ClientFlags, Groups};
-use crate::client::pick;
-use crate::flags::cas::Cas;
+use crate::client::flag_or_env;
+use crate::client::flags::{ClientFlags, FlagGroups};
+use crate::flags::cas::CasFlags;
 use crate::goflag::FlagSet;
-use crate::help::Page;
+use crate::help::HelpPage;
 use crate::input;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Arguments, Call, Verb};
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 
 #[derive(Default)]
 pub(crate) struct Write {
     http: ClientFlags,
-    cas: Cas,
+    cas: CasFlags,
 }
 
-impl Verb for Write {
-    const PAGE: Page = Page {
+impl Subcommand for Write {
+    const PAGE: HelpPage = HelpPage {
         path: "config write",
         synopsis: "Create or replace a config entry",
         usage: &["[options] <configuration>"],
@@ -30,10 +30,10 @@ impl Verb for Write {
             "$ consul config write exports.hcl",
         ],
     };
-    const ARGUMENTS: Arguments = Arguments::Taken;
+    const ARGUMENTS: PositionalArgs = PositionalArgs::Accepted;
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CSM);
+        self.http.bind(set, FlagGroups::SERVER_TENANCY);
         self.cas.bind(
             set,
             "Write the entry only if its ModifyIndex equals -modify-index. An index of 0 writes \
@@ -41,7 +41,7 @@ impl Verb for Write {
         );
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let args = std::mem::take(&mut call.args);
         let [path] = args.as_slice() else {
             let text = "Must provide exactly one positional argument to specify the config entry \
@@ -49,31 +49,31 @@ impl Verb for Write {
             return Err(Failure::new(text));
         };
         let text = input::text(input::path(call.environment, path));
-        let entry = decode_file(path, &text.doing("Failed to load data")?)
-            .doing("Failed to decode config entry input")?;
-        let which = format!("{}/{}", entry.kind, entry.name);
+        let entry = decode_file(path, &text.context("Failed to load data")?)
+            .context("Failed to decode config entry input")?;
+        let entry_id = format!("{}/{}", entry.kind, entry.name);
         let client = call.client(&self.http)?;
         let request = self.cas.apply(client.put("/v1/config").json(&entry.body));
-        let writing = format!("Error writing config entry {which}");
-        let answer = request.send_ok().await.doing(&writing)?;
-        let written: bool = answer.json().doing(&writing)?;
+        let context = format!("Error writing config entry {entry_id}");
+        let response = request.send_ok().await.context(&context)?;
+        let written: bool = response.json().context(&context)?;
         if !written {
-            return Err(Failure::new(format!("Config entry not updated: {which}")));
+            return Err(Failure::new(format!("Config entry not updated: {entry_id}")));
         }
         let report =
-            Report::line(format!("Config entry written: {which}")).warnings(answer.warnings());
+            Report::line(format!("Config entry written: {entry_id}")).warnings(response.warnings());
         let report = match entry.warning() {
-            Some(warning) => report.remark(format!("WARNING: {warning}")),
+            Some(warning) => report.notice(format!("WARNING: {warning}")),
             None => report,
         };
-        let named = |flag, variable| {
-            pick(flag, call.environment, variable).map_or_else(default_name, Str::from)
+        let resolve_name = |flag, variable| {
+            flag_or_env(flag, call.environment, variable).map_or_else(default_name, Str::from)
         };
-        let place = Tenancy {
-            partition: named(&self.http.partition, "CONSUL_PARTITION"),
-            namespace: named(&self.http.namespace, "CONSUL_NAMESPACE"),
+        let tenancy = Tenancy {
+            partition: resolve_name(&self.http.partition, "CONSUL_PARTITION"),
+            namespace: resolve_name(&self.http.namespace, "CONSUL_NAMESPACE"),
         };
-        let unexported = unexported::remarks(&client, &entry.body, place).await;
-        Ok(unexported.into_iter().fold(report, Report::remark))
+        let unexported = unexported::export_warnings(&client, &entry.body, tenancy).await;
+        Ok(unexported.into_iter().fold(report, Report::notice))
     }
 }

@@ -7,14 +7,14 @@ use crate::client::{Client, ClientError};
 
 /// A snapshot of the CA's configuration and active root.
 #[derive(PartialEq)]
-pub(super) struct InForce {
+pub(super) struct EffectiveCaConfig {
     /// Response of `/v1/connect/ca/configuration`, with defaults filled into `Config`.
     pub(super) configuration: Value,
     /// ID of the active root; empty if unknown.
     pub(super) root: String,
 }
 
-impl InForce {
+impl EffectiveCaConfig {
     pub(super) async fn read(client: &Client) -> Result<Self, ClientError> {
         let mut configuration =
             client.get("/v1/connect/ca/configuration").send_ok().await?.value()?;
@@ -30,14 +30,14 @@ impl InForce {
         let active = roots.as_ref().and_then(|roots| roots.roots.iter().find(|root| root.active));
         if let (Some(settings), Some(active)) = (settings, active) {
             let key = (active.private_key_type.as_str(), active.private_key_bits);
-            configuration["Config"] = serde_json::json!(settings.in_force(key));
+            configuration["Config"] = serde_json::json!(settings.effective_config(key));
         }
         let root = active.map(|root| root.id.clone()).unwrap_or_default();
         Ok(Self { configuration, root })
     }
 
     /// Compares two snapshots, ignoring the Raft indexes, which change on every write.
-    pub(super) fn says_the_same_as(&self, other: &Self) -> bool {
+    pub(super) fn is_equivalent_to(&self, other: &Self) -> bool {
         let fields = ["Provider", "Config"];
         self.root == other.root
             && fields.iter().all(|name| self.configuration[name] == other.configuration[name])

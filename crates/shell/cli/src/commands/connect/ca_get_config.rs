@@ -1,20 +1,20 @@
 //! `consul connect ca get-config`.
 
-use super::ca_current::InForce;
-use crate::client::flags::{ClientFlags, Groups};
+use super::ca_current::EffectiveCaConfig;
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
-use crate::help::Page;
+use crate::help::HelpPage;
 use crate::output::go_json::Layout;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Call, Verb};
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, Subcommand};
 
 #[derive(Default)]
 pub(crate) struct CaGetConfig {
     http: ClientFlags,
 }
 
-impl Verb for CaGetConfig {
-    const PAGE: Page = Page {
+impl Subcommand for CaGetConfig {
+    const PAGE: HelpPage = HelpPage {
         path: "connect ca get-config",
         synopsis: "Show the CA configuration",
         usage: &["[options]"],
@@ -26,12 +26,13 @@ impl Verb for CaGetConfig {
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CS);
+        self.http.bind(set, FlagGroups::SERVER);
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
-        let client = call.try_client(&self.http).doing("Error initializing client")?;
-        let ca = InForce::read(&client).await.doing("Error querying CA configuration")?;
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
+        let client = call.try_client(&self.http).context("Error initializing client")?;
+        let ca =
+            EffectiveCaConfig::read(&client).await.context("Error querying CA configuration")?;
         Ok(Report::json(&ca.configuration, Layout::Indented("\t")))
     }
 }

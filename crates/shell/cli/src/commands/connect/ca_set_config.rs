@@ -3,13 +3,13 @@
 use serde_json::Value;
 use syntax::hcl;
 
-use super::ca_current::InForce;
-use crate::client::flags::{ClientFlags, Groups};
+use super::ca_current::EffectiveCaConfig;
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
-use crate::help::Page;
+use crate::help::HelpPage;
 use crate::input::{self, InputError};
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Call, Verb};
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, Subcommand};
 
 #[derive(Default)]
 pub(crate) struct CaSetConfig {
@@ -18,8 +18,8 @@ pub(crate) struct CaSetConfig {
     force_without_cross_signing: bool,
 }
 
-impl Verb for CaSetConfig {
-    const PAGE: Page = Page {
+impl Subcommand for CaSetConfig {
+    const PAGE: HelpPage = HelpPage {
         path: "connect ca set-config",
         synopsis: "Update the CA configuration",
         usage: &["-config-file FILE [options]"],
@@ -33,7 +33,7 @@ impl Verb for CaSetConfig {
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CS);
+        self.http.bind(set, FlagGroups::SERVER);
         set.string(
             &mut self.config_file,
             "config-file",
@@ -47,7 +47,7 @@ impl Verb for CaSetConfig {
         );
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         if self.config_file.is_empty() {
             return Err(Failure::new("The -config-file flag is required"));
         }
@@ -57,27 +57,27 @@ impl Verb for CaSetConfig {
                     "Error reading config file: open {path}: {reason}"
                 )));
             }
-            read => read.doing("Error reading config file")?,
+            read => read.context("Error reading config file")?,
         };
-        let typed = hcl::parse(&text).doing("Error parsing config file")?;
-        let mut settings = unwrapped(typed);
+        let config = hcl::parse(&text).context("Error parsing config file")?;
+        let mut settings = flatten_blocks(config);
         if let Some(settings) =
             settings.as_object_mut().filter(|_| self.force_without_cross_signing)
         {
             settings.insert("ForceWithoutCrossSigning".to_owned(), true.into());
         }
-        let client = call.try_client(&self.http).doing("Error initializing client")?;
-        let before = InForce::read(&client).await.ok();
+        let client = call.try_client(&self.http).context("Error initializing client")?;
+        let before = EffectiveCaConfig::read(&client).await.ok();
         let request = client.put("/v1/connect/ca/configuration").json(&settings);
-        request.send_ok().await.doing("Error setting CA configuration")?;
-        let after = InForce::read(&client).await.ok();
+        request.send_ok().await.context("Error setting CA configuration")?;
+        let after = EffectiveCaConfig::read(&client).await.ok();
         let updated = Report::text("Configuration updated!");
         let (Some(before), Some(after)) = (before, after) else { return Ok(updated) };
         Ok(match after.overlap_hours() {
-            _ if after.says_the_same_as(&before) => {
+            _ if after.is_equivalent_to(&before) => {
                 Report::text("Nothing changed: this configuration is already in effect.")
             }
-            Some(hours) if after.root != before.root => updated.remark(format!(
+            Some(hours) if after.root != before.root => updated.notice(format!(
                 "New root {}; the old one is trusted for another {hours} h, until all certificates are renewed.",
                 after.root
             )),
@@ -87,11 +87,11 @@ impl Verb for CaSetConfig {
 }
 
 /// Converts HCL block lists to objects, as Consul servers require.
-fn unwrapped(mut typed: Value) -> Value {
-    for value in typed.as_object_mut().into_iter().flat_map(|typed| typed.values_mut()) {
+fn flatten_blocks(mut config: Value) -> Value {
+    for value in config.as_object_mut().into_iter().flat_map(|config| config.values_mut()) {
         if let Some(object) = hcl::as_object(value) {
             *value = Value::Object(object.into_owned());
         }
     }
-    typed
+    config
 }

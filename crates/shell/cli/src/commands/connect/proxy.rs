@@ -17,19 +17,19 @@ mod registration;
 mod session;
 mod watch;
 
-use self::access::Access;
+use self::access::TokenStatus;
 use self::agent_client::AgentClient;
-use self::from_flags::{Described, upstream};
+use self::from_flags::{FlagConfig, upstream};
 use self::registration::Registration;
-use self::session::Whose;
+use self::session::ProxySource;
 
-use crate::client::flags::{ClientFlags, Groups};
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::client::tenancy;
 use crate::goflag::FlagSet;
-use crate::help::Page;
-use crate::report::{Doing, Failure, Report};
+use crate::help::HelpPage;
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, Subcommand};
 use crate::system::interrupt::Interrupt;
-use crate::verb::{Call, Verb};
 
 pub(crate) struct Proxy {
     http: ClientFlags,
@@ -65,8 +65,8 @@ impl Default for Proxy {
     }
 }
 
-impl Verb for Proxy {
-    const PAGE: Page = Page {
+impl Subcommand for Proxy {
+    const PAGE: HelpPage = HelpPage {
         path: "connect proxy",
         synopsis: "Run the built-in sidecar proxy",
         usage: &["[options]"],
@@ -82,7 +82,7 @@ impl Verb for Proxy {
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CSM);
+        self.http.bind(set, FlagGroups::SERVER_TENANCY);
         set.string(
             &mut self.sidecar_for,
             "sidecar-for",
@@ -132,39 +132,39 @@ impl Verb for Proxy {
         set.switch(&mut self.log_json, "log-json", "Write logs as JSON.");
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
-        let variable = |typed: &str, name| match typed {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
+        let flag_or_env = |input: &str, name| match input {
             "" => call.environment.variable(name).unwrap_or_default().to_owned(),
-            typed => typed.to_owned(),
+            input => input.to_owned(),
         };
-        let proxy_id = variable(&self.proxy_id, "CONNECT_PROXY_ID");
-        let sidecar_for = variable(&self.sidecar_for, "CONNECT_SIDECAR_FOR");
+        let proxy_id = flag_or_env(&self.proxy_id, "CONNECT_PROXY_ID");
+        let sidecar_for = flag_or_env(&self.sidecar_for, "CONNECT_SIDECAR_FOR");
         let registration = self.registration()?;
-        let pprof =
-            from_flags::optional(&self.pprof_address, "0.0.0.0").doing("Invalid -pprof-addr")?;
-        let whose = match (&*self.service, &*proxy_id, &*sidecar_for) {
+        let pprof = from_flags::optional_address(&self.pprof_address, "0.0.0.0")
+            .context("Invalid -pprof-addr")?;
+        let source = match (&*self.service, &*proxy_id, &*sidecar_for) {
             ("", "", "") => {
                 let text = "One of -sidecar-for, -proxy-id or -service is required";
                 return Err(Failure::new(text));
             }
-            ("", "", instance) => {
-                Whose::Registered(lookup::sidecar_of(&call.client(&self.http)?, instance).await?)
-            }
-            ("", id, "") => Whose::Registered(id.to_owned()),
-            (_, "", "") => Whose::Described(self.described(call)?.sidecar()),
+            ("", "", instance) => ProxySource::Registered(
+                lookup::find_sidecar(&call.client(&self.http)?, instance).await?,
+            ),
+            ("", id, "") => ProxySource::Registered(id.to_owned()),
+            (_, "", "") => ProxySource::Flags(self.flag_config(call)?.sidecar()),
             _ => {
                 let text = "Only one of -sidecar-for, -proxy-id and -service can be given";
                 return Err(Failure::new(text));
             }
         };
         log::start(&self.log_level, self.log_json)?;
-        let mut interrupt = Interrupt::listen().doing("Error waiting for signals")?;
+        let mut interrupt = Interrupt::listen().context("Error waiting for signals")?;
         let client = || call.client(&self.http);
-        let access = Access::default();
+        let access = TokenStatus::default();
         let session = Box::pin(async {
             tokio::select! {
-                ended = session::run(&client, &whose, &access, &mut interrupt) => ended,
-                failed = pprof::serve(pprof.as_ref()) => failed,
+                result = session::run(&client, &source, &access, &mut interrupt) => result,
+                result = pprof::serve(pprof.as_ref()) => result,
             }
         });
         match registration {
@@ -172,11 +172,11 @@ impl Verb for Proxy {
             Some(registration) => {
                 let agent = AgentClient::new(&client)?;
                 tokio::select! {
-                    ended = session => ended?,
-                    () = registration.keep(agent, access.subscribe()) => {}
+                    result = session => result?,
+                    () = registration.maintain(agent, access.subscribe()) => {}
                 }
                 // Use a new connection, because the other one may have a request in flight.
-                registration.end(&client()?).await;
+                registration.deregister(&client()?).await;
             }
         }
         Ok(Report::silent())
@@ -184,18 +184,19 @@ impl Verb for Proxy {
 }
 
 impl Proxy {
-    fn described(&self, call: &Call<'_>) -> Result<Described, Failure> {
+    fn flag_config(&self, call: &Invocation<'_>) -> Result<FlagConfig, Failure> {
         if !self.listen.is_empty() && self.service_address.is_empty() {
             return Err(Failure::new("-service-addr must be given with -listen"));
         }
         let tenancy = tenancy(&self.http, call.environment);
-        let upstreams = self.upstreams.iter().map(|typed| upstream(typed, &tenancy));
-        Ok(Described {
+        let upstreams = self.upstreams.iter().map(|input| upstream(input, &tenancy));
+        Ok(FlagConfig {
             service: self.service.clone(),
-            listen: from_flags::optional(&self.listen, "0.0.0.0").doing("Invalid -listen")?,
-            application: from_flags::optional(&self.service_address, "127.0.0.1")
-                .doing("Invalid -service-addr")?,
-            upstreams: upstreams.collect::<Result<_, _>>().doing("Invalid -upstream")?,
+            listen: from_flags::optional_address(&self.listen, "0.0.0.0")
+                .context("Invalid -listen")?,
+            application: from_flags::optional_address(&self.service_address, "127.0.0.1")
+                .context("Invalid -service-addr")?,
+            upstreams: upstreams.collect::<Result<_, _>>().context("Invalid -upstream")?,
             tenancy,
         })
     }
@@ -207,7 +208,7 @@ impl Proxy {
         if self.service.is_empty() || self.listen.is_empty() {
             return Err(Failure::new("-register requires -service and -listen"));
         }
-        let listen = from_flags::address(&self.listen, "").doing("Invalid -listen")?;
+        let listen = from_flags::address(&self.listen, "").context("Invalid -listen")?;
         Ok(Some(Registration::new(&self.service, &self.register_id, &listen)))
     }
 }

@@ -12,20 +12,20 @@ use tar::{Builder, EntryType, Header};
 
 /// Archives the directory recursively, sorted by name, with the directory's name as the top-level
 /// entry.
-pub(super) fn write(folder: &Path, to: impl Write) -> io::Result<()> {
-    let mut archive = Builder::new(GzEncoder::new(to, Compression::default()));
-    write_below(folder, Path::new(folder.file_name().unwrap_or_default()), &mut archive)?;
+pub(super) fn write(dir: &Path, writer: impl Write) -> io::Result<()> {
+    let mut archive = Builder::new(GzEncoder::new(writer, Compression::default()));
+    write_dir(dir, Path::new(dir.file_name().unwrap_or_default()), &mut archive)?;
     archive.into_inner()?.finish()?.flush()
 }
 
 /// Unlike `Builder::append_dir_all`, sorts the entries and records neither owners nor directories.
-fn write_below(folder: &Path, top: &Path, archive: &mut Builder<impl Write>) -> io::Result<()> {
-    let mut files: Vec<_> = fs::read_dir(folder)?.collect::<Result<_, _>>()?;
+fn write_dir(dir: &Path, prefix: &Path, archive: &mut Builder<impl Write>) -> io::Result<()> {
+    let mut files: Vec<_> = fs::read_dir(dir)?.collect::<Result<_, _>>()?;
     files.sort_by_key(fs::DirEntry::file_name);
     for file in files {
-        let (path, metadata, name) = (file.path(), file.metadata()?, top.join(file.file_name()));
+        let (path, metadata, name) = (file.path(), file.metadata()?, prefix.join(file.file_name()));
         if metadata.is_dir() {
-            write_below(&path, &name, archive)?;
+            write_dir(&path, &name, archive)?;
             continue;
         }
         let mut header = Header::new_ustar();

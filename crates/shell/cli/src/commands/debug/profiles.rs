@@ -8,15 +8,15 @@ use std::{
 
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
 
-use super::{Folder, now};
+use super::{OutputDir, now};
 use crate::client::Client;
 
 /// Maximum profile duration that the agent accepts.
-const LONGEST: Duration = Duration::from_secs(3600);
+const MAX_PROFILE_DURATION: Duration = Duration::from_secs(3600);
 
 /// Returns the reason why profiling is unavailable, if it is. With ACLs enabled, `enable_debug` is
 /// not required.
-pub(super) async fn refusal(client: &Client) -> Option<String> {
+pub(super) async fn unavailable_reason(client: &Client) -> Option<String> {
     match client.get("/debug/pprof/cmdline").find().await {
         Ok(Some(_)) => None,
         Ok(None) => {
@@ -29,48 +29,48 @@ pub(super) async fn refusal(client: &Client) -> Option<String> {
 
 /// Captures profiles for `span`. With a zero duration, only instantaneous profiles are captured. A
 /// failure does not stop the others.
-pub(super) async fn follow(
+pub(super) async fn capture(
     client: &Client,
-    folder: &Folder,
-    every: Duration,
+    dir: &OutputDir,
+    period: Duration,
     span: Duration,
 ) -> Result<(), String> {
-    let during = async |name: &str, file: &str, span: Duration| {
+    let timed_profile = async |name: &str, file: &str, span: Duration| {
         if span.is_zero() {
             return Ok(());
         }
-        let seconds = span.min(LONGEST).as_secs().max(1);
-        save(client, name, Some(seconds), folder, file).await
+        let seconds = span.min(MAX_PROFILE_DURATION).as_secs().max(1);
+        save(client, name, Some(seconds), dir, file).await
     };
     let (profile, trace, others) = tokio::join!(
-        during("profile", "profile.prof", span),
-        during("trace", "trace.out", every.min(span)),
-        at_intervals(client, folder, every, Instant::now() + span),
+        timed_profile("profile", "profile.prof", span),
+        timed_profile("trace", "trace.out", period.min(span)),
+        capture_periodically(client, dir, period, Instant::now() + span),
     );
-    all_of([profile, trace, others])
+    join_errors([profile, trace, others])
 }
 
 /// Joins all errors into one line.
-fn all_of<const N: usize>(results: [Result<(), String>; N]) -> Result<(), String> {
+fn join_errors<const N: usize>(results: [Result<(), String>; N]) -> Result<(), String> {
     let failures: Vec<String> = results.into_iter().filter_map(Result::err).collect();
     if failures.is_empty() { Ok(()) } else { Err(failures.join("; ")) }
 }
 
-async fn at_intervals(
+async fn capture_periodically(
     client: &Client,
-    folder: &Folder,
-    every: Duration,
+    dir: &OutputDir,
+    period: Duration,
     end: Instant,
 ) -> Result<(), String> {
-    let mut ticks = interval(every);
+    let mut ticks = interval(period);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     ticks.tick().await;
     loop {
-        match folder.below(&now().replace(':', "-")) {
-            Ok(moment) => {
-                let heap = save(client, "heap", None, &moment, "heap.prof").await;
-                let threads = save(client, "goroutine", None, &moment, "goroutine.prof").await;
-                all_of([heap, threads])?;
+        match dir.subdir(&now().replace(':', "-")) {
+            Ok(sample_dir) => {
+                let heap = save(client, "heap", None, &sample_dir, "heap.prof").await;
+                let threads = save(client, "goroutine", None, &sample_dir, "goroutine.prof").await;
+                join_errors([heap, threads])?;
             }
             // At most one sample per second.
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
@@ -86,15 +86,15 @@ async fn save(
     client: &Client,
     name: &str,
     seconds: Option<u64>,
-    folder: &Folder,
+    dir: &OutputDir,
     file: &str,
 ) -> Result<(), String> {
     let mut request = client.get(&format!("/debug/pprof/{name}"));
     if let Some(seconds) = seconds {
         request = request.query("seconds", seconds.to_string());
     }
-    let failed = |error: String| format!("failed to collect {name} profile: {error}");
-    let profile = request.send_ok().await.map_err(|error| failed(error.to_string()))?;
-    let written = folder.file(file).and_then(|mut file| file.write_all(&profile.body));
-    written.map_err(|error| failed(error.to_string()))
+    let collect_error = |error: String| format!("failed to collect {name} profile: {error}");
+    let profile = request.send_ok().await.map_err(|error| collect_error(error.to_string()))?;
+    let written = dir.file(file).and_then(|mut file| file.write_all(&profile.body));
+    written.map_err(|error| collect_error(error.to_string()))
 }

@@ -9,11 +9,11 @@ use crate::client::{Client, ClientError};
 use crate::output::terminal;
 
 /// Polling delay while the prefix has no keys.
-const PAUSE: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// An update from one node, identified by name.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Found {
+pub(super) enum JobUpdate {
     /// The node has started the job.
     Acknowledged(String),
     /// The job is still running, without new output.
@@ -36,22 +36,22 @@ pub(super) struct Summary {
 }
 
 /// A stream of updates from one job.
-pub(super) struct Results<'a> {
+pub(super) struct JobResults<'a> {
     client: &'a Client,
-    place: &'a str,
+    job_prefix: &'a str,
     /// Maximum time to wait for the next update.
     wait: Duration,
     index: u64,
     seen: BTreeSet<String>,
-    waiting: VecDeque<Found>,
+    pending: VecDeque<JobUpdate>,
     /// Each node's incomplete last line of output.
-    begun: BTreeMap<String, Vec<u8>>,
+    partial_lines: BTreeMap<String, Vec<u8>>,
     acknowledged: usize,
     completed: usize,
     has_failed: bool,
 }
 
-impl Found {
+impl JobUpdate {
     /// Formats the update. Job output is data and is not escaped.
     pub(super) fn lines(&self, verbose: bool) -> Vec<String> {
         let (Self::Acknowledged(node)
@@ -71,16 +71,16 @@ impl Found {
     }
 }
 
-impl<'a> Results<'a> {
-    pub(super) fn new(client: &'a Client, place: &'a str, wait: Duration) -> Self {
+impl<'a> JobResults<'a> {
+    pub(super) fn new(client: &'a Client, job_prefix: &'a str, wait: Duration) -> Self {
         Self {
             client,
-            place,
+            job_prefix,
             wait,
             index: 0,
             seen: BTreeSet::new(),
-            waiting: VecDeque::new(),
-            begun: BTreeMap::new(),
+            pending: VecDeque::new(),
+            partial_lines: BTreeMap::new(),
             acknowledged: 0,
             completed: 0,
             has_failed: false,
@@ -88,16 +88,16 @@ impl<'a> Results<'a> {
     }
 
     /// Returns the next update, or `None` if none arrives in time.
-    pub(super) async fn next(&mut self) -> Result<Option<Found>, ClientError> {
+    pub(super) async fn next(&mut self) -> Result<Option<JobUpdate>, ClientError> {
         // Wait longer while nodes are still running the job.
-        let patience = if self.acknowledged > self.completed { 2 * self.wait } else { self.wait };
-        let end = Instant::now() + patience;
+        let timeout = if self.acknowledged > self.completed { 2 * self.wait } else { self.wait };
+        let deadline = Instant::now() + timeout;
         loop {
-            if let Some(found) = self.waiting.pop_front() {
-                return Ok(Some(found));
+            if let Some(update) = self.pending.pop_front() {
+                return Ok(Some(update));
             }
             // The timeout covers only the wait for new keys, not reading them.
-            match timeout_at(end, self.look()).await {
+            match timeout_at(deadline, self.wait_for_keys()).await {
                 Err(_) => return Ok(None),
                 Ok(names) => self.read_all(names?).await?,
             }
@@ -110,18 +110,18 @@ impl<'a> Results<'a> {
     }
 
     /// Blocks until the prefix changes, and returns the keys not seen before.
-    async fn look(&mut self) -> Result<Vec<String>, ClientError> {
-        let path = format!("/v1/kv/{}/", self.place);
+    async fn wait_for_keys(&mut self) -> Result<Vec<String>, ClientError> {
+        let path = format!("/v1/kv/{}/", self.job_prefix);
         let wait = format!("{}ms", self.wait.as_millis().max(1));
         let request = self.client.get(&path).query("keys", "").query("wait", wait);
         let request = request.query_opt("index", &index(self.index));
-        let Some(answer) = request.find().await? else {
-            sleep(PAUSE).await;
+        let Some(response) = request.find().await? else {
+            sleep(POLL_INTERVAL).await;
             return Ok(Vec::new());
         };
-        self.index = answer.index().unwrap_or_default();
-        let keys: Vec<String> = answer.json()?;
-        let start = format!("{}/", self.place);
+        self.index = response.index().unwrap_or_default();
+        let keys: Vec<String> = response.json()?;
+        let start = format!("{}/", self.job_prefix);
         let new = keys.iter().filter_map(|key| key.strip_prefix(&start));
         let mut new: Vec<String> =
             new.filter(|name| !self.seen.contains(*name)).map(str::to_owned).collect();
@@ -132,52 +132,53 @@ impl<'a> Results<'a> {
 
     async fn read_all(&mut self, names: Vec<String>) -> Result<(), ClientError> {
         for name in names {
-            let found = self.read(&name).await?;
-            self.waiting.extend(found);
+            let update = self.read(&name).await?;
+            self.pending.extend(update);
             self.seen.insert(name);
         }
         Ok(())
     }
 
-    async fn read(&mut self, name: &str) -> Result<Vec<Found>, ClientError> {
+    async fn read(&mut self, name: &str) -> Result<Vec<JobUpdate>, ClientError> {
         if let Some(node) = name.strip_suffix("/ack") {
             self.acknowledged += 1;
-            return Ok(vec![Found::Acknowledged(node.to_owned())]);
+            return Ok(vec![JobUpdate::Acknowledged(node.to_owned())]);
         }
-        let (node, is_end) = match (name.strip_suffix("/exit"), name.rsplit_once("/out/")) {
+        let (node, is_exit) = match (name.strip_suffix("/exit"), name.rsplit_once("/out/")) {
             (Some(node), _) => (node.to_owned(), true),
             (None, Some((node, _))) => (node.to_owned(), false),
             // The job specification itself.
             (None, None) => return Ok(Vec::new()),
         };
-        let path = format!("/v1/kv/{}/{name}", self.place);
-        let Some(answer) = self.client.get(&path).query("raw", "").find().await? else {
+        let path = format!("/v1/kv/{}/{name}", self.job_prefix);
+        let Some(response) = self.client.get(&path).query("raw", "").find().await? else {
             return Ok(Vec::new());
         };
-        let value = &*answer.body;
-        if !is_end {
-            return Ok(vec![self.printed(node, value)]);
+        let value = &*response.body;
+        if !is_exit {
+            return Ok(vec![self.push_output(node, value)]);
         }
         let code = String::from_utf8_lossy(value).trim().parse().unwrap_or(-1);
         self.completed += 1;
         self.has_failed |= code != 0;
-        let rest = self.begun.remove(&node).filter(|rest| !rest.is_empty());
+        let rest = self.partial_lines.remove(&node).filter(|rest| !rest.is_empty());
         let rest = rest.map(|rest| vec![String::from_utf8_lossy(&rest).into_owned()]);
-        let rest = rest.map(|lines| Found::Output(node.clone(), lines));
-        Ok(rest.into_iter().chain([Found::Exit(node, code)]).collect())
+        let rest = rest.map(|lines| JobUpdate::Output(node.clone(), lines));
+        Ok(rest.into_iter().chain([JobUpdate::Exit(node, code)]).collect())
     }
 
     /// Buffers a chunk of output and returns the lines that it completes.
-    fn printed(&mut self, node: String, piece: &[u8]) -> Found {
-        if piece.is_empty() {
-            return Found::Heartbeat(node);
+    fn push_output(&mut self, node: String, chunk: &[u8]) -> JobUpdate {
+        if chunk.is_empty() {
+            return JobUpdate::Heartbeat(node);
         }
-        let begun = self.begun.entry(node.clone()).or_default();
-        begun.extend_from_slice(piece);
-        let whole = begun.iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1);
-        let whole: Vec<u8> = begun.drain(..whole).collect();
-        let lines = String::from_utf8_lossy(&whole).lines().map(str::to_owned).collect();
-        Found::Output(node, lines)
+        let buffer = self.partial_lines.entry(node.clone()).or_default();
+        buffer.extend_from_slice(chunk);
+        let complete =
+            buffer.iter().rposition(|byte| *byte == b'\n').map_or(0, |newline| newline + 1);
+        let complete: Vec<u8> = buffer.drain(..complete).collect();
+        let lines = String::from_utf8_lossy(&complete).lines().map(str::to_owned).collect();
+        JobUpdate::Output(node, lines)
     }
 }
 

@@ -2,11 +2,11 @@
 
 use serde::{Deserialize, de::DeserializeOwned};
 
-use crate::client::flags::{ClientFlags, Groups};
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
-use crate::help::Page;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Arguments, Call, Verb};
+use crate::help::HelpPage;
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 
 #[derive(Default)]
 pub(crate) struct Check {
@@ -15,12 +15,12 @@ pub(crate) struct Check {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Verdict {
+struct CheckResponse {
     allowed: bool,
 }
 
-impl Verb for Check {
-    const PAGE: Page = Page {
+impl Subcommand for Check {
+    const PAGE: HelpPage = HelpPage {
         path: "intention check",
         synopsis: "Check whether a connection between two services is allowed",
         usage: &["[options] SRC DST"],
@@ -32,15 +32,15 @@ impl Verb for Check {
             "$ consul intention check peer:east/web db",
         ],
     };
-    const ARGUMENTS: Arguments = Arguments::Taken;
+    const ARGUMENTS: PositionalArgs = PositionalArgs::Accepted;
     const FLAG_ERROR_EXIT: u8 = 2;
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CSM);
+        self.http.bind(set, FlagGroups::SERVER_TENANCY);
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
-        let verdict: Verdict =
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
+        let verdict: CheckResponse =
             fetch(call, &self.http, false).await.map_err(|failure| failure.exit(2))?;
         Ok(if verdict.allowed { Report::text("Allowed") } else { Report::text("Denied").exit(1) })
     }
@@ -48,7 +48,7 @@ impl Verb for Check {
 
 /// Checks the connection named by the arguments. With `explain`, the response includes the reason.
 pub(super) async fn fetch<T: DeserializeOwned>(
-    call: &Call<'_>,
+    call: &Invocation<'_>,
     http: &ClientFlags,
     explain: bool,
 ) -> Result<T, Failure> {
@@ -64,5 +64,5 @@ pub(super) async fn fetch<T: DeserializeOwned>(
         .query(name, value)
         .fetch()
         .await
-        .doing("Error checking the connection")
+        .context("Error checking the connection")
 }

@@ -5,17 +5,17 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::row::Row;
+use super::row::IntentionRow;
 use crate::{
     client::{
         ApiErrorKind, Client, ClientError,
-        flags::{ClientFlags, Groups},
+        flags::{ClientFlags, FlagGroups},
     },
     goflag::FlagSet,
-    help::Page,
+    help::HelpPage,
     input,
-    report::{Doing, Failure, Report},
-    verb::{Arguments, Call, Verb},
+    report::{Failure, Report, ResultExt},
+    subcommand::{Invocation, PositionalArgs, Subcommand},
 };
 
 #[derive(Default)]
@@ -28,8 +28,8 @@ pub(crate) struct Create {
     meta: BTreeMap<String, String>,
 }
 
-impl Verb for Create {
-    const PAGE: Page = Page {
+impl Subcommand for Create {
+    const PAGE: HelpPage = HelpPage {
         path: "intention create",
         synopsis: "Create an intention",
         usage: &["[options] SRC DST", "[options] -file FILE..."],
@@ -45,10 +45,10 @@ impl Verb for Create {
              -replace to overwrite it; none of its fields are kept.",
         ],
     };
-    const ARGUMENTS: Arguments = Arguments::Taken;
+    const ARGUMENTS: PositionalArgs = PositionalArgs::Accepted;
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CSM);
+        self.http.bind(set, FlagGroups::SERVER_TENANCY);
         set.switch(&mut self.allow, "allow", "Allow the connections (default).");
         set.switch(&mut self.deny, "deny", "Deny the connections.");
         set.switch(
@@ -68,24 +68,24 @@ impl Verb for Create {
         );
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         if self.allow && self.deny {
             return Err(Failure::new("Only one of -allow or -deny may be specified."));
         }
-        let bodies = self.bodies(call).doing("Error")?;
+        let bodies = self.bodies(call).context("Error")?;
         let client = call.client(&self.http)?;
         for (body, row) in bodies {
-            let ends = ["Source", "Destination"].map(|side| full_name(&body, side));
-            if self.replace && exists(&client, &row, &ends).await? {
+            let endpoints = ["Source", "Destination"].map(|side| full_name(&body, side));
+            if self.replace && exists(&client, &row, &endpoints).await? {
                 let text = format!(
                     "Error replacing intention with source \"{}\" and destination \"{}\"",
                     row.source(),
                     row.destination()
                 );
-                put(&client, ends, &body).await.doing(&text)?;
+                put(&client, endpoints, &body).await.context(&text)?;
                 continue;
             }
-            let creating = format!("Error creating intention \"{}\"", row.summary());
+            let context = format!("Error creating intention \"{}\"", row.summary());
             match client.post("/v1/connect/intentions").json(&body).send_ok().await {
                 // Intentions for peers are usually written as config entries, which the legacy
                 // endpoint does not edit. It reports a duplicate first, so nothing is replaced.
@@ -93,42 +93,46 @@ impl Verb for Create {
                     if !row.source_peer.is_empty()
                         && error.api_error_kind() == Some(ApiErrorKind::IntentionInConfigEntry) =>
                 {
-                    put(&client, ends, &body).await
+                    put(&client, endpoints, &body).await
                 }
                 created => created.map(drop),
             }
-            .doing(&creating)?;
+            .context(&context)?;
             call.print(&Report::line(format!("Created: {}", row.summary())));
         }
         Ok(Report::silent())
     }
 }
 
-async fn put(client: &Client, ends: [String; 2], body: &Value) -> Result<(), ClientError> {
-    let [source, destination] = ends;
+async fn put(client: &Client, endpoints: [String; 2], body: &Value) -> Result<(), ClientError> {
+    let [source, destination] = endpoints;
     let request = client.put("/v1/connect/intentions/exact").query("source", source);
     request.query("destination", destination).json(body).send_ok().await.map(drop)
 }
 
-async fn exists(client: &Client, row: &Row, ends: &[String; 2]) -> Result<bool, Failure> {
+async fn exists(
+    client: &Client,
+    row: &IntentionRow,
+    endpoints: &[String; 2],
+) -> Result<bool, Failure> {
     let text = format!(
         "Error looking up intention for replacement with source \"{}\" and destination \"{}\"",
         row.source(),
         row.destination()
     );
-    let [source, destination] = ends.clone();
+    let [source, destination] = endpoints.clone();
     let request = client.get("/v1/connect/intentions/exact");
-    let answer = request.query("source", source).query("destination", destination).send().await;
-    Ok(answer.and_then(|answer| answer.found()).doing(&text)?.is_some())
+    let response = request.query("source", source).query("destination", destination).send().await;
+    Ok(response.and_then(|response| response.ok_or_not_found()).context(&text)?.is_some())
 }
 
 /// An error building intentions from the arguments.
 #[derive(Debug, thiserror::Error)]
 enum CreateError {
     #[error("Must specify two arguments: source and destination")]
-    NotTwo,
+    WrongArgCount,
     #[error("Invalid intention {0}: input can contain at most two '/'")]
-    Slashes(&'static str),
+    TooManySlashes(&'static str),
     #[error(
         "Invalid intention source {0:?}: write a peer's service as peer:NAME/[NAMESPACE/]SERVICE"
     )]
@@ -149,20 +153,20 @@ enum CreateError {
 
 impl Create {
     /// Returns each request body with its parsed form, for use in messages.
-    fn bodies(&self, call: &mut Call<'_>) -> Result<Vec<(Value, Row)>, CreateError> {
+    fn bodies(&self, call: &mut Invocation<'_>) -> Result<Vec<(Value, IntentionRow)>, CreateError> {
         let args = std::mem::take(&mut call.args);
         if self.file {
             return args.iter().map(|path| from_file(call, path)).collect();
         }
-        let [source, destination] = args.as_slice() else { return Err(CreateError::NotTwo) };
+        let [source, destination] = args.as_slice() else { return Err(CreateError::WrongArgCount) };
         let mut body = json!({
             "SourceType": "consul",
             "Action": if self.deny { "deny" } else { "allow" },
         });
-        if of_peer(destination).is_some() {
+        if split_peer(destination).is_some() {
             return Err(CreateError::PeerDestination(destination.clone()));
         }
-        let service = match of_peer(source) {
+        let service = match split_peer(source) {
             Some((peer, service)) if peer.is_empty() || service.matches('/').count() > 1 => {
                 return Err(CreateError::PeerSource(source.clone()));
             }
@@ -172,24 +176,25 @@ impl Create {
             }
             None => source,
         };
-        name(&mut body, "Source", service).ok_or(CreateError::Slashes("source"))?;
-        name(&mut body, "Destination", destination).ok_or(CreateError::Slashes("destination"))?;
+        name(&mut body, "Source", service).ok_or(CreateError::TooManySlashes("source"))?;
+        name(&mut body, "Destination", destination)
+            .ok_or(CreateError::TooManySlashes("destination"))?;
         if !self.meta.is_empty() {
             body["Meta"] = json!(self.meta);
         }
-        let row = Row::deserialize(&body).unwrap_or_default();
+        let row = IntentionRow::deserialize(&body).unwrap_or_default();
         Ok(vec![(body, row)])
     }
 }
 
-fn from_file(call: &mut Call<'_>, path: &str) -> Result<(Value, Row), CreateError> {
+fn from_file(call: &mut Invocation<'_>, path: &str) -> Result<(Value, IntentionRow), CreateError> {
     let text = input::text(input::path(call.environment, path))?;
-    let not_json = |error: serde_json::Error| CreateError::Json {
+    let json_error = |error: serde_json::Error| CreateError::Json {
         path: path.to_owned(),
         reason: error.to_string(),
     };
-    let body: Value = serde_json::from_str(&text).map_err(not_json)?;
-    let row = Row::deserialize(&body).map_err(not_json)?;
+    let body: Value = serde_json::from_str(&text).map_err(json_error)?;
+    let row = IntentionRow::deserialize(&body).map_err(json_error)?;
     if row.permissions.as_ref().is_some_and(|list| !list.is_empty()) {
         return Err(CreateError::Permissions(path.to_owned()));
     }
@@ -197,8 +202,8 @@ fn from_file(call: &mut Call<'_>, path: &str) -> Result<(Value, Row), CreateErro
 }
 
 /// Splits `peer:NAME/SERVICE`.
-fn of_peer(word: &str) -> Option<(&str, &str)> {
-    word.strip_prefix("peer:")?.split_once('/')
+fn split_peer(arg: &str) -> Option<(&str, &str)> {
+    arg.strip_prefix("peer:")?.split_once('/')
 }
 
 /// Returns the source or destination name, qualified by any peer, partition and namespace.
@@ -217,8 +222,8 @@ fn full_name(body: &Value, side: &str) -> String {
 }
 
 /// Sets one side's fields from `name`, `namespace/name` or `partition/namespace/name`.
-fn name(body: &mut Value, side: &str, word: &str) -> Option<()> {
-    let mut parts = word.rsplit('/');
+fn name(body: &mut Value, side: &str, arg: &str) -> Option<()> {
+    let mut parts = arg.rsplit('/');
     let mut set = |field: &str, value: Option<&str>| {
         if let Some(value) = value {
             body[format!("{side}{field}")] = json!(value);
@@ -237,10 +242,10 @@ mod tests {
 
     #[test]
     fn full_name_keeps_all_given_qualifiers() {
-        for word in ["a", "default/a", "p/n/a"] {
+        for arg in ["a", "default/a", "p/n/a"] {
             let mut body = json!({});
-            name(&mut body, "Source", word).unwrap();
-            assert_eq!(full_name(&body, "Source"), word);
+            name(&mut body, "Source", arg).unwrap();
+            assert_eq!(full_name(&body, "Source"), arg);
         }
         let body = json!({ "SourceName": "a", "SourcePartition": "p" });
         assert_eq!(full_name(&body, "Source"), "p/default/a");
@@ -248,13 +253,13 @@ mod tests {
 
     #[test]
     fn parses_names_with_one_to_three_parts() {
-        for (word, expected) in [
+        for (arg, expected) in [
             ("a", json!({ "SourceName": "a" })),
             ("n/a", json!({ "SourceName": "a", "SourceNS": "n" })),
             ("p/n/a", json!({ "SourceName": "a", "SourceNS": "n", "SourcePartition": "p" })),
         ] {
             let mut body = json!({});
-            assert_eq!(name(&mut body, "Source", word), Some(()));
+            assert_eq!(name(&mut body, "Source", arg), Some(()));
             assert_eq!(body, expected);
         }
         assert_eq!(name(&mut json!({}), "Source", "a/b/c/d"), None);

@@ -1,18 +1,18 @@
 //! `consul intention delete`.
 
-use crate::client::flags::{ClientFlags, Groups};
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
-use crate::help::Page;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Arguments, Call, Verb};
+use crate::help::HelpPage;
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 
 #[derive(Default)]
 pub(crate) struct Delete {
     http: ClientFlags,
 }
 
-impl Verb for Delete {
-    const PAGE: Page = Page {
+impl Subcommand for Delete {
+    const PAGE: HelpPage = HelpPage {
         path: "intention delete",
         synopsis: "Delete an intention",
         usage: &["[options] SRC DST", "[options] ID"],
@@ -23,38 +23,39 @@ impl Verb for Delete {
             "$ consul intention delete peer:east/web db",
         ],
     };
-    const ARGUMENTS: Arguments = Arguments::Taken;
+    const ARGUMENTS: PositionalArgs = PositionalArgs::Accepted;
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CSM);
+        self.http.bind(set, FlagGroups::SERVER_TENANCY);
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let client = call.client(&self.http)?;
-        let (request, absent) = match call.args.as_slice() {
+        let (request, not_found_notice) = match call.args.as_slice() {
             [id] => (client.delete(&format!("/v1/connect/intentions/{id}")), None),
             [source, destination] => {
-                let lookup = client.get(EXACT).query("source", source);
+                let lookup = client.get(EXACT_PATH).query("source", source);
                 // Ignore other lookup errors; the delete request will report them.
                 let found = lookup.query("destination", destination).find().await;
-                let absent = matches!(found, Ok(None)).then(|| absent(source, destination));
-                let request = client.delete(EXACT).query("source", source);
-                (request.query("destination", destination), absent)
+                let not_found_notice =
+                    matches!(found, Ok(None)).then(|| not_found_notice(source, destination));
+                let request = client.delete(EXACT_PATH).query("source", source);
+                (request.query("destination", destination), not_found_notice)
             }
             _ => return Err(Failure::new("command requires exactly 1 or 2 arguments")),
         };
-        request.send_ok().await.doing("Error deleting the intention")?;
+        request.send_ok().await.context("Error deleting the intention")?;
         // The exit code stays 0, as in Consul: scripts rely on deletion being idempotent.
-        Ok(match absent {
-            Some(remark) => Report::silent().remark(remark),
+        Ok(match not_found_notice {
+            Some(remark) => Report::silent().notice(remark),
             None => Report::text("Intention deleted."),
         })
     }
 }
 
-const EXACT: &str = "/v1/connect/intentions/exact";
+const EXACT_PATH: &str = "/v1/connect/intentions/exact";
 
-fn absent(source: &str, destination: &str) -> String {
+fn not_found_notice(source: &str, destination: &str) -> String {
     let hint = match source.starts_with("peer:") {
         true => "",
         false => " Write a peer's service as peer:NAME/SERVICE.",

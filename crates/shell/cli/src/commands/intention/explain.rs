@@ -3,11 +3,11 @@
 use serde::Deserialize;
 
 use super::check;
-use crate::client::flags::{ClientFlags, Groups};
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
-use crate::help::Page;
+use crate::help::HelpPage;
 use crate::report::{Failure, Report};
-use crate::verb::{Arguments, Call, Verb};
+use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 
 #[derive(Default)]
 pub(crate) struct Explain {
@@ -22,8 +22,8 @@ struct Explanation {
     intentions: Vec<String>,
 }
 
-impl Verb for Explain {
-    const PAGE: Page = Page {
+impl Subcommand for Explain {
+    const PAGE: HelpPage = HelpPage {
         path: "intention explain",
         synopsis: "Explain why a connection is allowed or denied",
         usage: &["[options] SRC DST"],
@@ -35,14 +35,14 @@ impl Verb for Explain {
             "$ consul intention explain peer:east/web db",
         ],
     };
-    const ARGUMENTS: Arguments = Arguments::Taken;
+    const ARGUMENTS: PositionalArgs = PositionalArgs::Accepted;
     const FLAG_ERROR_EXIT: u8 = 2;
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CSM);
+        self.http.bind(set, FlagGroups::SERVER_TENANCY);
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let explanation: Explanation =
             check::fetch(call, &self.http, true).await.map_err(|failure| failure.exit(2))?;
         let exit = u8::from(!explanation.allowed);
@@ -54,8 +54,9 @@ impl Explanation {
     fn lines(&self) -> Vec<String> {
         let verdict = if self.allowed { "Allowed" } else { "Denied" };
         let mut lines = vec![format!("{verdict}: {}", self.reason)];
-        let decides = |intention: &String| self.reason.ends_with(intention.as_str());
-        let others: Vec<&String> = self.intentions.iter().filter(|one| !decides(one)).collect();
+        let is_deciding = |intention: &String| self.reason.ends_with(intention.as_str());
+        let others: Vec<&String> =
+            self.intentions.iter().filter(|intention| !is_deciding(intention)).collect();
         if !others.is_empty() {
             lines.push("Without effect on this call:".to_owned());
             lines.extend(others.into_iter().map(|other| format!("  {other}")));
@@ -71,7 +72,7 @@ mod tests {
     #[test]
     fn lists_deciding_intention_before_ineffective_ones() {
         let lines = |reason: &str, intentions: &[&str]| {
-            let intentions = intentions.iter().map(|one| (*one).to_owned()).collect();
+            let intentions = intentions.iter().map(|intention| (*intention).to_owned()).collect();
             Explanation { allowed: false, reason: reason.to_owned(), intentions }.lines().join("|")
         };
         let decided = lines("Matched L4 intention: a => b", &["a => b", "* => b"]);

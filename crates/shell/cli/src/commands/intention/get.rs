@@ -2,23 +2,23 @@
 
 use syntax::gotime::GoTime;
 
-use super::row::Row;
+use super::row::IntentionRow;
 use crate::client::Client;
-use crate::client::flags::{ClientFlags, Groups};
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
-use crate::help::Page;
+use crate::help::HelpPage;
 use crate::output::columns;
 use crate::output::go_json::{self, Layout};
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Arguments, Call, Verb};
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 
 #[derive(Default)]
 pub(crate) struct Get {
     http: ClientFlags,
 }
 
-impl Verb for Get {
-    const PAGE: Page = Page {
+impl Subcommand for Get {
+    const PAGE: HelpPage = HelpPage {
         path: "intention get",
         synopsis: "Show an intention",
         usage: &["[options] SRC DST", "[options] ID"],
@@ -28,16 +28,16 @@ impl Verb for Get {
             "$ consul intention get web db",
         ],
     };
-    const ARGUMENTS: Arguments = Arguments::Taken;
+    const ARGUMENTS: PositionalArgs = PositionalArgs::Accepted;
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CSM);
+        self.http.bind(set, FlagGroups::SERVER_TENANCY);
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let client = call.client(&self.http)?;
         let row = find(&client, &call.args).await?;
-        let mut text = block(&row);
+        let mut text = format_intention(&row);
         if let Some(permissions) = row.permissions.filter(|list| !list.is_empty()) {
             let json = go_json::to_text(&permissions.into(), Layout::Indented("  "));
             text.push_str(&format!("\nPermissions:\n{json}"));
@@ -47,8 +47,8 @@ impl Verb for Get {
 }
 
 /// Fetches the intention identified by the positional arguments.
-async fn find(client: &Client, args: &[String]) -> Result<Row, Failure> {
-    let (request, absent) = match args {
+async fn find(client: &Client, args: &[String]) -> Result<IntentionRow, Failure> {
+    let (request, not_found) = match args {
         [id] => (
             client.get(&format!("/v1/connect/intentions/{id}")),
             format!("Intention not found with ID \"{id}\""),
@@ -64,12 +64,12 @@ async fn find(client: &Client, args: &[String]) -> Result<Row, Failure> {
         ),
         _ => return Err(Failure::new("command requires exactly 1 or 2 arguments")),
     };
-    let reading = "Error reading the intention";
-    let answer = request.find().await.doing(reading)?;
-    answer.ok_or_else(|| Failure::new(absent))?.json().doing(reading)
+    let context = "Error reading the intention";
+    let response = request.find().await.context(context)?;
+    response.ok_or_else(|| Failure::new(not_found))?.json().context(context)
 }
 
-fn block(row: &Row) -> String {
+fn format_intention(row: &IntentionRow) -> String {
     let mut rows =
         vec![("Source:".to_owned(), row.source()), ("Destination:".to_owned(), row.destination())];
     for (label, value) in
@@ -89,13 +89,13 @@ fn block(row: &Row) -> String {
 }
 
 /// Formats a time per RFC 850: `Monday, 02-Jan-06 15:04:05 UTC`.
-fn rfc850(at: GoTime) -> String {
+fn rfc850(time: GoTime) -> String {
     const DAYS: [&str; 7] =
         ["Thursday", "Friday", "Saturday", "Sunday", "Monday", "Tuesday", "Wednesday"];
     const MONTHS: &str = "JanFebMarAprMayJunJulAugSepOctNovDec";
-    let days = at.unix_seconds().div_euclid(86_400).rem_euclid(7);
+    let days = time.unix_seconds().div_euclid(86_400).rem_euclid(7);
     let day = usize::try_from(days).ok().and_then(|index| DAYS.get(index)).copied();
-    let text = at.rfc3339();
+    let text = time.rfc3339();
     let part = |range| text.get(range).unwrap_or_default();
     let month = part(5..7).parse::<usize>().ok().and_then(|month| {
         let start = month.checked_sub(1)? * 3;
@@ -113,13 +113,13 @@ fn rfc850(at: GoTime) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{block, rfc850};
+    use super::{format_intention, rfc850};
     use syntax::gotime::GoTime;
 
     #[test]
     fn formats_dates_as_rfc850() {
-        let at: GoTime = "2026-11-22T21:06:24.5Z".parse().unwrap();
-        assert_eq!(rfc850(at), "Sunday, 22-Nov-26 21:06:24 UTC");
+        let time: GoTime = "2026-11-22T21:06:24.5Z".parse().unwrap();
+        assert_eq!(rfc850(time), "Sunday, 22-Nov-26 21:06:24 UTC");
         assert_eq!(rfc850(GoTime::ZERO), "Monday, 01-Jan-01 00:00:00 UTC");
     }
 
@@ -130,7 +130,7 @@ mod tests {
             "Meta": { "b": "2", "a": "1" },
         }));
         assert_eq!(
-            block(&row.unwrap()),
+            format_intention(&row.unwrap()),
             "Source:       web\nDestination:  db\nAction:       allow\nMeta[a]:      1\n\
              Meta[b]:      2\nCreated At:   Monday, 01-Jan-01 00:00:00 UTC"
         );

@@ -1,20 +1,20 @@
 //! `consul intention list`.
 
-use super::row::Row;
-use crate::client::flags::{ClientFlags, Groups};
+use super::row::IntentionRow;
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
-use crate::help::Page;
+use crate::help::HelpPage;
 use crate::output::columns;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Call, Verb};
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, Subcommand};
 
 #[derive(Default)]
 pub(crate) struct List {
     http: ClientFlags,
 }
 
-impl Verb for List {
-    const PAGE: Page = Page {
+impl Subcommand for List {
+    const PAGE: HelpPage = HelpPage {
         path: "intention list",
         synopsis: "List all intentions",
         usage: &[""],
@@ -22,16 +22,16 @@ impl Verb for List {
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CSM);
+        self.http.bind(set, FlagGroups::SERVER_TENANCY);
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let client = call.client(&self.http)?;
-        let rows: Option<Vec<Row>> = client
+        let rows: Option<Vec<IntentionRow>> = client
             .get("/v1/connect/intentions")
             .fetch()
             .await
-            .doing("Failed to retrieve the intentions list")?;
+            .context("Failed to retrieve the intentions list")?;
         let rows = rows.unwrap_or_default();
         if rows.is_empty() {
             return Err(Failure::new("There are no intentions.").exit(2));

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use super::row::Row;
-use crate::client::flags::{ClientFlags, Groups};
+use super::row::IntentionRow;
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
-use crate::help::Page;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Arguments, Call, Verb};
+use crate::help::HelpPage;
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 
 #[derive(Default)]
 pub(crate) struct Match {
@@ -16,8 +16,8 @@ pub(crate) struct Match {
     destination: bool,
 }
 
-impl Verb for Match {
-    const PAGE: Page = Page {
+impl Subcommand for Match {
+    const PAGE: HelpPage = HelpPage {
         path: "intention match",
         synopsis: "List the intentions that match a service",
         usage: &["[options] SRC|DST"],
@@ -28,11 +28,11 @@ impl Verb for Match {
             "$ consul intention match -source web",
         ],
     };
-    const ARGUMENTS: Arguments = Arguments::Taken;
+    const ARGUMENTS: PositionalArgs = PositionalArgs::Accepted;
     const FLAG_ERROR_EXIT: u8 = 2;
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CSM);
+        self.http.bind(set, FlagGroups::SERVER_TENANCY);
         set.switch(&mut self.source, "source", "Match the service as the source of connections.");
         set.switch(
             &mut self.destination,
@@ -41,7 +41,7 @@ impl Verb for Match {
         );
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let [name] = call.args.as_slice() else {
             let text = "Error: command requires exactly one argument: src or dst";
             return Err(Failure::new(text));
@@ -52,14 +52,14 @@ impl Verb for Match {
         }
         let client = call.client(&self.http)?;
         let by = if self.source { "source" } else { "destination" };
-        let mut matches: BTreeMap<String, Option<Vec<Row>>> = client
+        let mut matches: BTreeMap<String, Option<Vec<IntentionRow>>> = client
             .get("/v1/connect/intentions/match")
             .query("by", by)
             .query("name", name)
             .fetch()
             .await
-            .doing("Error matching the connection")?;
+            .context("Error matching the connection")?;
         let rows = matches.remove(name).flatten().unwrap_or_default();
-        Ok(Report::lines(rows.iter().map(Row::summary)))
+        Ok(Report::lines(rows.iter().map(IntentionRow::summary)))
     }
 }

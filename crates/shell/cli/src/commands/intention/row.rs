@@ -8,7 +8,7 @@ use serde_json::Value;
 /// An intention in an API response. Fields have defaults because older servers omit some.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-pub(super) struct Row {
+pub(super) struct IntentionRow {
     #[serde(rename = "ID")]
     pub(super) id: String,
     pub(super) description: String,
@@ -26,7 +26,7 @@ pub(super) struct Row {
     pub(super) created_at: Option<String>,
 }
 
-impl Row {
+impl IntentionRow {
     /// Returns the source as `name`, or `namespace/name` outside the default namespace. The peer is
     /// appended, since a local service may have the same name.
     pub(super) fn source(&self) -> String {
@@ -70,11 +70,11 @@ fn qualified(namespace: &str, name: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::Row;
+    use super::IntentionRow;
     use serde_json::json;
 
     fn summary(row: serde_json::Value) -> String {
-        serde_json::from_value::<Row>(row).unwrap().summary()
+        serde_json::from_value::<IntentionRow>(row).unwrap().summary()
     }
 
     #[test]

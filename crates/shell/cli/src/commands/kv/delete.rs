@@ -1,21 +1,21 @@
 //! `consul kv delete`.
 
-use crate::client::flags::{ClientFlags, Groups};
-use crate::flags::cas::Cas;
+use crate::client::flags::{ClientFlags, FlagGroups};
+use crate::flags::cas::CasFlags;
 use crate::goflag::FlagSet;
-use crate::help::Page;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Arguments, Call, Verb};
+use crate::help::HelpPage;
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 
 #[derive(Default)]
 pub(crate) struct Delete {
     http: ClientFlags,
-    cas: Cas,
+    cas: CasFlags,
     recurse: bool,
 }
 
-impl Verb for Delete {
-    const PAGE: Page = Page {
+impl Subcommand for Delete {
+    const PAGE: HelpPage = HelpPage {
         path: "kv delete",
         synopsis: "Delete a key, or all keys with a prefix",
         usage: &["[options] KEY_OR_PREFIX"],
@@ -25,10 +25,10 @@ impl Verb for Delete {
             "$ consul kv delete config/limit",
         ],
     };
-    const ARGUMENTS: Arguments = Arguments::Taken;
+    const ARGUMENTS: PositionalArgs = PositionalArgs::Accepted;
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CSM);
+        self.http.bind(set, FlagGroups::SERVER_TENANCY);
         self.cas.bind(set, "Delete the key only if its ModifyIndex equals -modify-index.");
         set.switch(
             &mut self.recurse,
@@ -37,40 +37,40 @@ impl Verb for Delete {
         );
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let key = super::key(call)?;
-        self.check(&key)?;
+        self.validate_flags(&key)?;
         let client = call.client(&self.http)?;
         let request = client.delete(&super::path(&key));
         let request =
             if self.recurse { request.query("recurse", "") } else { self.cas.apply(request) };
-        let doing = match (self.recurse, self.cas.wanted) {
+        let context = match (self.recurse, self.cas.enabled) {
             (true, _) => format!("Error! Did not delete prefix {key}"),
             (false, true) => format!("Error! Did not delete key {key}"),
             (false, false) => format!("Error deleting key {key}"),
         };
-        let deleted: bool = request.fetch().await.doing(&doing)?;
-        if self.cas.wanted && !deleted {
+        let deleted: bool = request.fetch().await.context(&context)?;
+        if self.cas.enabled && !deleted {
             return Err(Failure::new(format!("Error! Did not delete key {key}: CAS failed")));
         }
-        let what = if self.recurse { "keys with prefix" } else { "key" };
-        Ok(Report::line(format!("Success! Deleted {what}: {key}")))
+        let target = if self.recurse { "keys with prefix" } else { "key" };
+        Ok(Report::line(format!("Success! Deleted {target}: {key}")))
     }
 }
 
 impl Delete {
-    fn check(&self, key: &str) -> Result<(), Failure> {
-        let wrong = if key.is_empty() && !self.recurse {
+    fn validate_flags(&self, key: &str) -> Result<(), Failure> {
+        let message = if key.is_empty() && !self.recurse {
             "Error! Missing KEY argument"
-        } else if self.cas.wanted && self.recurse {
+        } else if self.cas.enabled && self.recurse {
             "Cannot specify both -cas and -recurse!"
-        } else if self.cas.wanted && self.cas.index == 0 {
+        } else if self.cas.enabled && self.cas.index == 0 {
             "Cannot delete a key that does not exist. Provide a -modify-index greater than 0."
-        } else if !self.cas.wanted && self.cas.index != 0 {
+        } else if !self.cas.enabled && self.cas.index != 0 {
             "Cannot specify -modify-index without -cas!"
         } else {
             return Ok(());
         };
-        Err(Failure::new(wrong))
+        Err(Failure::new(message))
     }
 }

@@ -2,12 +2,12 @@
 
 use serde_json::{Value, json};
 
-use crate::client::flags::{ClientFlags, Groups};
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
-use crate::help::Page;
+use crate::help::HelpPage;
 use crate::output::go_json::Layout;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Arguments, Call, Verb};
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 
 use super::pair;
 
@@ -16,8 +16,8 @@ pub(crate) struct Export {
     http: ClientFlags,
 }
 
-impl Verb for Export {
-    const PAGE: Page = Page {
+impl Subcommand for Export {
+    const PAGE: HelpPage = HelpPage {
         path: "kv export",
         synopsis: "Export keys as JSON",
         usage: &["[KEY_OR_PREFIX]"],
@@ -27,26 +27,26 @@ impl Verb for Export {
             "$ consul kv export config/ > config.json",
         ],
     };
-    const ARGUMENTS: Arguments = Arguments::Taken;
+    const ARGUMENTS: PositionalArgs = PositionalArgs::Accepted;
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CSM);
+        self.http.bind(set, FlagGroups::SERVER_TENANCY);
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let prefix = super::key(call)?;
         let client = call.client(&self.http)?;
-        let pairs = pair::list(&client, &prefix).await.doing("Error querying Consul agent")?;
+        let pairs = pair::list(&client, &prefix).await.context("Error querying Consul agent")?;
         let rows: Vec<Value> = pairs
             .iter()
             .map(|pair| {
                 let mut row =
                     json!({ "key": pair.key, "flags": pair.flags, "value": pair.base64() });
-                for (name, place) in
+                for (name, tenant) in
                     [("namespace", &pair.namespace), ("partition", &pair.partition)]
                 {
-                    if let Some(place) = place.as_ref().filter(|place| !place.is_empty()) {
-                        row[name] = json!(place);
+                    if let Some(tenant) = tenant.as_ref().filter(|tenant| !tenant.is_empty()) {
+                        row[name] = json!(tenant);
                     }
                 }
                 row

@@ -1,13 +1,13 @@
 //! `consul kv get`.
 
-use crate::client::flags::{ClientFlags, Groups};
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::client::{Client, ClientError};
 use crate::goflag::FlagSet;
-use crate::help::Page;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Arguments, Call, Verb};
+use crate::help::HelpPage;
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 
-use super::pair::{self, Pair};
+use super::pair::{self, KvPair};
 
 pub(crate) struct Get {
     http: ClientFlags,
@@ -31,8 +31,8 @@ impl Default for Get {
     }
 }
 
-impl Verb for Get {
-    const PAGE: Page = Page {
+impl Subcommand for Get {
+    const PAGE: HelpPage = HelpPage {
         path: "kv get",
         synopsis: "Read a key, or all keys with a prefix",
         usage: &["[options] [KEY_OR_PREFIX]"],
@@ -43,10 +43,10 @@ impl Verb for Get {
             "$ consul kv get -recurse config/",
         ],
     };
-    const ARGUMENTS: Arguments = Arguments::Taken;
+    const ARGUMENTS: PositionalArgs = PositionalArgs::Accepted;
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CSM);
+        self.http.bind(set, FlagGroups::SERVER_TENANCY);
         set.switch(&mut self.base64, "base64", "Print values encoded in base64.");
         set.switch(
             &mut self.detailed,
@@ -71,36 +71,40 @@ impl Verb for Get {
         );
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let key = super::key(call)?;
         if key.is_empty() && !self.recurse && !self.keys {
             return Err(Failure::new("Error! Missing KEY argument"));
         }
         let client = call.client(&self.http)?;
-        let querying = "Error querying Consul agent";
+        let context = "Error querying Consul agent";
         if self.recurse {
-            let pairs = pair::list(&client, &key).await.doing(querying)?;
-            return self.all(&pairs).doing("Error rendering KV pair");
+            let pairs = pair::list(&client, &key).await.context(context)?;
+            return self.render_pairs(&pairs).context("Error rendering KV pair");
         }
         if self.keys {
-            return Ok(Report::raw_lines(self.names(&client, &key).await.doing(querying)?));
+            return Ok(Report::raw_lines(self.fetch_keys(&client, &key).await.context(context)?));
         }
-        let Some(pair) = one(&client, &key).await.doing(querying)? else {
+        let Some(pair) = fetch_pair(&client, &key).await.context(context)? else {
             return Err(Failure::new(format!("Error! No key exists at: {key}")));
         };
-        let value = pair.value(self.base64).doing("Error rendering KV pair")?;
+        let value = pair.value(self.base64).context("Error rendering KV pair")?;
         Ok(Report::bytes(&if self.detailed { pair.details(Some(value)) } else { value }))
     }
 }
 
 impl Get {
-    async fn names(&self, client: &Client, prefix: &str) -> Result<Vec<String>, ClientError> {
+    async fn fetch_keys(&self, client: &Client, prefix: &str) -> Result<Vec<String>, ClientError> {
         let request = client.get(&super::path(prefix)).query("keys", "");
         let request = request.query_opt("separator", &self.separator);
-        request.send().await?.found()?.map_or_else(|| Ok(Vec::new()), |answer| answer.json())
+        request
+            .send()
+            .await?
+            .ok_or_not_found()?
+            .map_or_else(|| Ok(Vec::new()), |response| response.json())
     }
 
-    fn all(&self, pairs: &[Pair]) -> Result<Report, ClientError> {
+    fn render_pairs(&self, pairs: &[KvPair]) -> Result<Report, ClientError> {
         let mut blocks = Vec::new();
         for pair in pairs {
             let value = if self.keys { None } else { Some(pair.value(self.base64)?) };
@@ -123,9 +127,9 @@ impl Get {
     }
 }
 
-async fn one(client: &Client, key: &str) -> Result<Option<Pair>, ClientError> {
-    let Some(answer) = client.get(&super::path(key)).send().await?.found()? else {
+async fn fetch_pair(client: &Client, key: &str) -> Result<Option<KvPair>, ClientError> {
+    let Some(response) = client.get(&super::path(key)).send().await?.ok_or_not_found()? else {
         return Ok(None);
     };
-    Ok(answer.json::<Vec<Pair>>()?.into_iter().next())
+    Ok(response.json::<Vec<KvPair>>()?.into_iter().next())
 }

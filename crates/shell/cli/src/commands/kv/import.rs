@@ -3,12 +3,12 @@
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-use crate::client::flags::{ClientFlags, Groups};
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
-use crate::help::Page;
+use crate::help::HelpPage;
 use crate::input;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Arguments, Call, Verb};
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 
 #[derive(Default)]
 pub(crate) struct Import {
@@ -19,7 +19,7 @@ pub(crate) struct Import {
 /// An entry from `consul kv export` or from `GET /v1/kv/?recurse`. The latter capitalizes field
 /// names and has a `null` value for folders.
 #[derive(Debug, Deserialize)]
-struct Row {
+struct ExportedPair {
     key: String,
     flags: Option<u64>,
     value: Option<String>,
@@ -27,28 +27,31 @@ struct Row {
     partition: Option<String>,
 }
 
-impl Row {
-    fn read(typed: Map<String, Value>) -> Result<Self, serde_json::Error> {
-        let plain = typed.into_iter().map(|(key, value)| (key.to_ascii_lowercase(), value));
-        let plain = Value::Object(plain.collect());
-        if plain["flags"].is_string() {
-            let text =
-                format!("the flags of key {} must be a number; remove the quotes", plain["key"]);
+impl ExportedPair {
+    fn parse(fields: Map<String, Value>) -> Result<Self, serde_json::Error> {
+        let lowercased = fields.into_iter().map(|(key, value)| (key.to_ascii_lowercase(), value));
+        let lowercased = Value::Object(lowercased.collect());
+        if lowercased["flags"].is_string() {
+            let text = format!(
+                "the flags of key {} must be a number; remove the quotes",
+                lowercased["key"]
+            );
             return Err(serde::de::Error::custom(text));
         }
-        Self::deserialize(plain)
+        Self::deserialize(lowercased)
     }
 
     /// Returns the entry and its decoded value.
-    fn unpacked(mut self) -> Result<(Self, Vec<u8>), Failure> {
-        let decoding = format!("Error base 64 decoding value for key {}", self.key);
-        let value = super::unpacked(&self.value.take().unwrap_or_default()).doing(&decoding)?;
+    fn decode_value(mut self) -> Result<(Self, Vec<u8>), Failure> {
+        let context = format!("Error base 64 decoding value for key {}", self.key);
+        let value =
+            super::decode_base64(&self.value.take().unwrap_or_default()).context(&context)?;
         Ok((self, value))
     }
 }
 
-impl Verb for Import {
-    const PAGE: Page = Page {
+impl Subcommand for Import {
+    const PAGE: HelpPage = HelpPage {
         path: "kv import",
         synopsis: "Import keys from JSON",
         usage: &["[DATA]"],
@@ -58,22 +61,23 @@ impl Verb for Import {
             "$ consul kv import @config.json",
         ],
     };
-    const ARGUMENTS: Arguments = Arguments::Taken;
+    const ARGUMENTS: PositionalArgs = PositionalArgs::Accepted;
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CSM);
+        self.http.bind(set, FlagGroups::SERVER_TENANCY);
         set.string(&mut self.prefix, "prefix", "Prefix to prepend to every imported key.");
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let data = data(call)?;
         let client = call.client(&self.http)?;
         let rows: Vec<Map<String, Value>> =
             serde_json::from_str(&syntax::json_escapes::without_lone_surrogates(&data))
-                .doing("Cannot unmarshal data")?;
+                .context("Cannot unmarshal data")?;
         // Parse all entries before writing any.
-        let rows =
-            rows.into_iter().map(|row| Row::read(row).doing("Cannot unmarshal data")?.unpacked());
+        let rows = rows
+            .into_iter()
+            .map(|row| ExportedPair::parse(row).context("Cannot unmarshal data")?.decode_value());
         for (row, value) in rows.collect::<Result<Vec<_>, Failure>>()? {
             let key = join(&self.prefix, &row.key);
             let mut request = client.put(&super::path(&key)).bytes(value);
@@ -81,23 +85,23 @@ impl Verb for Import {
                 request = request.query("flags", flags.to_string());
             }
             request
-                .instead("ns", &row.namespace.unwrap_or_default())
-                .instead("partition", &row.partition.unwrap_or_default())
+                .override_query("ns", &row.namespace.unwrap_or_default())
+                .override_query("partition", &row.partition.unwrap_or_default())
                 .send_ok()
                 .await
-                .doing(&format!("Error! Failed writing data for key {key}"))?;
+                .context(&format!("Error! Failed writing data for key {key}"))?;
             call.print(&Report::line(format!("Imported: {key}")));
         }
         Ok(Report::silent())
     }
 }
 
-fn data(call: &mut Call<'_>) -> Result<String, Failure> {
+fn data(call: &mut Invocation<'_>) -> Result<String, Failure> {
     let args = std::mem::take(&mut call.args);
     let problem = match args.as_slice() {
         [] => "Missing DATA argument".to_owned(),
-        [word] if word.is_empty() => "Empty DATA argument".to_owned(),
-        [word] => match input::text(input::word(call.environment, word)) {
+        [arg] if arg.is_empty() => "Empty DATA argument".to_owned(),
+        [arg] => match input::text(input::data_arg(call.environment, arg)) {
             Ok(data) => return Ok(data),
             Err(error) => error.to_string(),
         },
@@ -108,7 +112,7 @@ fn data(call: &mut Call<'_>) -> Result<String, Failure> {
 
 /// Prepends `prefix` to `key`. The key is not normalized, so distinct keys stay distinct.
 fn join(prefix: &str, key: &str) -> String {
-    match super::typed(prefix) {
+    match super::strip_leading_slash(prefix) {
         "" => key.to_owned(),
         prefix => format!("{}/{key}", prefix.strip_suffix('/').unwrap_or(prefix)),
     }
@@ -135,11 +139,12 @@ mod tests {
     #[test]
     fn accepts_entries_in_api_format() {
         let json = r#"{"LockIndex":0,"Key":"app/","Flags":0,"Value":null,"Session":"x"}"#;
-        let row = Row::read(serde_json::from_str(json).unwrap()).unwrap();
+        let row = ExportedPair::parse(serde_json::from_str(json).unwrap()).unwrap();
         assert_eq!((row.key.as_str(), row.flags, row.value), ("app/", Some(0), None));
-        let nameless = Row::read(serde_json::from_str(r#"{"value":"eA=="}"#).unwrap());
+        let nameless = ExportedPair::parse(serde_json::from_str(r#"{"value":"eA=="}"#).unwrap());
         assert_eq!(nameless.unwrap_err().to_string(), "missing field `key`");
-        let quoted = Row::read(serde_json::from_str(r#"{"key":"a","Flags":"5"}"#).unwrap());
+        let quoted =
+            ExportedPair::parse(serde_json::from_str(r#"{"key":"a","Flags":"5"}"#).unwrap());
         assert!(
             quoted.unwrap_err().to_string().starts_with("the flags of key \"a\" must be a number")
         );

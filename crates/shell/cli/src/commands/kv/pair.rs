@@ -11,7 +11,7 @@ use crate::output::columns;
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 #[derive(Default)]
-pub(super) struct Pair {
+pub(super) struct KvPair {
     pub(super) key: String,
     pub(super) flags: u64,
     /// Base64-encoded value; `None` if empty.
@@ -24,7 +24,7 @@ pub(super) struct Pair {
     modify_index: u64,
 }
 
-impl Pair {
+impl KvPair {
     /// Returns the base64-encoded value.
     pub(super) fn base64(&self) -> &str {
         self.value.as_deref().unwrap_or_default()
@@ -54,12 +54,12 @@ impl Pair {
         for (name, text) in [("Partition", &self.partition), ("Namespace", &self.namespace)] {
             rows.extend(text.as_ref().filter(|text| !text.is_empty()).map(|t| (name, t.clone())));
         }
-        let shown = value.is_some();
-        if shown {
+        let has_value = value.is_some();
+        if has_value {
             rows.push(("Value", String::new()));
         }
         let mut bytes = columns::tab_stops(rows).into_bytes();
-        if !shown {
+        if !has_value {
             bytes.push(b'\n');
         }
         bytes.extend(value.unwrap_or_default());
@@ -68,7 +68,8 @@ impl Pair {
 }
 
 /// Fetches all entries under `prefix`; the result may be empty.
-pub(super) async fn list(client: &Client, prefix: &str) -> Result<Vec<Pair>, ClientError> {
-    let answer = client.get(&super::path(prefix)).query("recurse", "").send().await?.found()?;
-    answer.map_or_else(|| Ok(Vec::new()), |answer| answer.json())
+pub(super) async fn list(client: &Client, prefix: &str) -> Result<Vec<KvPair>, ClientError> {
+    let response =
+        client.get(&super::path(prefix)).query("recurse", "").send().await?.ok_or_not_found()?;
+    response.map_or_else(|| Ok(Vec::new()), |response| response.json())
 }

@@ -1,18 +1,18 @@
 //! `consul kv put`.
 
 use crate::client::ClientError;
-use crate::client::flags::{ClientFlags, Groups};
-use crate::flags::cas::Cas;
+use crate::client::flags::{ClientFlags, FlagGroups};
+use crate::flags::cas::CasFlags;
 use crate::goflag::FlagSet;
-use crate::help::Page;
+use crate::help::HelpPage;
 use crate::input;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Arguments, Call, Verb};
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 
 #[derive(Default)]
 pub(crate) struct Put {
     http: ClientFlags,
-    cas: Cas,
+    cas: CasFlags,
     flags: u64,
     base64: bool,
     session: String,
@@ -20,8 +20,8 @@ pub(crate) struct Put {
     release: bool,
 }
 
-impl Verb for Put {
-    const PAGE: Page = Page {
+impl Subcommand for Put {
+    const PAGE: HelpPage = HelpPage {
         path: "kv put",
         synopsis: "Write a key",
         usage: &["[options] KEY [DATA]"],
@@ -32,10 +32,10 @@ impl Verb for Put {
             "$ consul kv put config/licence @licence.txt",
         ],
     };
-    const ARGUMENTS: Arguments = Arguments::Taken;
+    const ARGUMENTS: PositionalArgs = PositionalArgs::Accepted;
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CSM);
+        self.http.bind(set, FlagGroups::SERVER_TENANCY);
         self.cas.bind(
             set,
             "Write the key only if its ModifyIndex equals -modify-index. An index of 0 writes \
@@ -60,33 +60,33 @@ impl Verb for Put {
         );
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let (key, value) = self.key_and_value(call)?;
         if (self.release || self.acquire) && self.session.is_empty() {
             let text = "Error! Missing -session (required with -acquire and -release)";
             return Err(Failure::new(text));
         }
-        let written = self.send(call, &key, value).await?;
-        match written {
-            Err(error) if self.cas.wanted => {
+        let result = self.send(call, &key, value).await?;
+        match result {
+            Err(error) if self.cas.enabled => {
                 Err(Failure::new(format!("Error! Did not write to {key}: {error}")))
             }
             Err(error) => Err(Failure::new(format!("Error! Failed writing data: {error}"))),
-            Ok(false) => Err(Failure::new(self.refusal(&key))),
-            Ok(true) => Ok(Report::line(format!("Success! {}: {key}", self.deed()))),
+            Ok(false) => Err(Failure::new(self.failure_message(&key))),
+            Ok(true) => Ok(Report::line(format!("Success! {}: {key}", self.success_message()))),
         }
     }
 }
 
 impl Put {
-    fn key_and_value(&self, call: &mut Call<'_>) -> Result<(String, Vec<u8>), Failure> {
+    fn key_and_value(&self, call: &mut Invocation<'_>) -> Result<(String, Vec<u8>), Failure> {
         let args = std::mem::take(&mut call.args);
         let (key, value) = match args.as_slice() {
             [] => return Err(Failure::new("Error! Missing KEY argument")),
             [key] => (key, Vec::new()),
             [key, data] => (
                 key,
-                input::word(call.environment, data)
+                input::data_arg(call.environment, data)
                     .map_err(|error| Failure::new(format!("Error! {error}")))?,
             ),
             more => {
@@ -98,23 +98,23 @@ impl Put {
         if !self.base64 {
             return Ok((key.clone(), value));
         }
-        let undecodable = "Error! Cannot base 64 decode data";
-        let text = input::text(Ok(value)).doing(undecodable)?;
-        Ok((key.clone(), super::unpacked(&text).doing(undecodable)?))
+        let context = "Error! Cannot base 64 decode data";
+        let text = input::text(Ok(value)).context(context)?;
+        Ok((key.clone(), super::decode_base64(&text).context(context)?))
     }
 
     async fn send(
         &self,
-        call: &Call<'_>,
+        call: &Invocation<'_>,
         key: &str,
         value: Vec<u8>,
     ) -> Result<Result<bool, ClientError>, Failure> {
         let client = call.client(&self.http)?;
-        let mut request = client.put(&super::path(super::typed(key))).bytes(value);
+        let mut request = client.put(&super::path(super::strip_leading_slash(key))).bytes(value);
         if self.flags != 0 {
             request = request.query("flags", self.flags.to_string());
         }
-        if self.cas.wanted {
+        if self.cas.enabled {
             request = self.cas.apply(request);
         } else if self.acquire {
             request = request.query("acquire", &self.session);
@@ -122,13 +122,13 @@ impl Put {
             request = request.query("release", &self.session);
         }
         Ok(match request.send_ok().await {
-            Ok(answer) => answer.json(),
+            Ok(response) => response.json(),
             Err(error) => Err(error),
         })
     }
 
-    const fn deed(&self) -> &'static str {
-        match (self.cas.wanted, self.acquire, self.release) {
+    const fn success_message(&self) -> &'static str {
+        match (self.cas.enabled, self.acquire, self.release) {
             (false, true, _) => "Lock acquired on",
             (false, false, true) => "Lock released on",
             _ => "Data written to",
@@ -136,8 +136,8 @@ impl Put {
     }
 
     /// Returns the error message for a write that returned `false`.
-    fn refusal(&self, key: &str) -> String {
-        match (self.cas.wanted, self.acquire) {
+    fn failure_message(&self, key: &str) -> String {
+        match (self.cas.enabled, self.acquire) {
             (true, _) if self.cas.index == 0 => format!(
                 "Error! Did not write to {key}: CAS performed with index=0 and key already exists."
             ),

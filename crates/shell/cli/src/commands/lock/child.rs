@@ -10,10 +10,10 @@ use tokio::time::timeout;
 use super::job::{self, Scope};
 use super::supervisor::{ABANDONED, HEARTBEAT, SUPERVISOR, TERMINATED};
 use crate::environment::Environment;
-use crate::report::{Doing, Failure};
+use crate::report::{Failure, ResultExt};
 
 /// Path of the running binary, valid even if its file has been replaced.
-const OWN: &str = "/proc/self/exe";
+const SELF_EXE: &str = "/proc/self/exe";
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The result of a job.
@@ -31,27 +31,27 @@ pub(super) struct Child(tokio::process::Child);
 
 impl Child {
     pub(super) fn start(
-        words: &[String],
+        args: &[String],
         shell: bool,
         pass_stdin: bool,
         environment: &Environment,
     ) -> Result<Self, Failure> {
         job::adopt_orphans()?;
-        let mut command = Command::new(OWN);
+        let mut command = Command::new(SELF_EXE);
         command.arg0(SUPERVISOR).arg(std::process::id().to_string());
         if shell {
             command.arg(environment.variable("SHELL").unwrap_or("/bin/sh"));
-            command.arg("-c").arg(words.join(" "));
+            command.arg("-c").arg(args.join(" "));
         } else {
-            command.args(words);
+            command.args(args);
         }
         command.env("CONSUL_LOCK_HELD", "true");
         command.stdin(if pass_stdin { Stdio::inherit() } else { Stdio::null() });
-        command.spawn().map(Self).doing("Error starting handler")
+        command.spawn().map(Self).context("Error starting handler")
     }
 
     /// Waits for the job to exit, sending heartbeats meanwhile. Cancel safe.
-    pub(super) async fn ended(&mut self) -> Result<Outcome, Failure> {
+    pub(super) async fn join(&mut self) -> Result<Outcome, Failure> {
         let text = "Error running handler: its supervisor was terminated, which ended the child";
         self.wait().await?.ok_or_else(|| Failure::new(text))
     }
@@ -60,7 +60,7 @@ impl Child {
     async fn wait(&mut self) -> Result<Option<Outcome>, Failure> {
         let status = loop {
             match timeout(HEARTBEAT_INTERVAL, self.0.wait()).await {
-                Ok(status) => break status.doing("Error running handler")?,
+                Ok(status) => break status.context("Error running handler")?,
                 Err(_) => self.signal(HEARTBEAT),
             }
         };

@@ -4,17 +4,17 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::entry::{Entry, Place, Wait, read};
+use super::entry::{Entry, KeySelector, ReadOptions, read};
 use crate::client::{Client, ClientError};
 use crate::report::Failure;
 
 /// Maximum `wait` time of one blocking query during acquisition.
-const WAIT: Duration = Duration::from_secs(15);
+const MAX_QUERY_WAIT: Duration = Duration::from_secs(15);
 /// Delay before watching the lock again after an error.
-const PAUSE: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// A lock in the KV store that sessions contend for.
-pub(super) trait Contest {
+pub(super) trait DistributedLock {
     /// Returns the session behavior for held keys on invalidation: `release` or `delete`.
     fn behavior(&self) -> &'static str;
 
@@ -27,7 +27,7 @@ pub(super) trait Contest {
     ) -> Result<bool, Failure>;
 
     /// Returns the keys to watch to determine the lock's holders.
-    fn place(&self) -> Place;
+    fn watched_keys(&self) -> KeySelector;
 
     /// Returns `true` if the session holds the lock.
     fn is_held(&self, entries: &[Entry], session: &str) -> bool;
@@ -41,16 +41,23 @@ pub(super) trait Contest {
 
 /// Returns once the session has lost the lock, or its state cannot be determined within `retries`
 /// retries.
-pub(super) async fn lost(contest: &impl Contest, client: &Client, session: &str, retries: u64) {
-    let place = contest.place();
+pub(super) async fn wait_until_lost(
+    lock: &impl DistributedLock,
+    client: &Client,
+    session: &str,
+    retries: u64,
+) {
+    let watched_keys = lock.watched_keys();
     let (mut index, mut failures) = (0, 0);
     loop {
-        match read(client, &place, Wait { index, span: None, consistent: true }).await {
-            Ok((entries, _)) if !contest.is_held(&entries, session) => return,
-            Ok((_, seen)) => (index, failures) = (seen, 0),
-            Err(error) if failures < retries && may_pass(&error) => {
+        match read(client, &watched_keys, ReadOptions { index, max_wait: None, consistent: true })
+            .await
+        {
+            Ok((entries, _)) if !lock.is_held(&entries, session) => return,
+            Ok((_, last_index)) => (index, failures) = (last_index, 0),
+            Err(error) if failures < retries && is_transient(&error) => {
                 (index, failures) = (0, failures + 1);
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(RETRY_DELAY).await;
             }
             Err(_) => return,
         }
@@ -58,13 +65,13 @@ pub(super) async fn lost(contest: &impl Contest, client: &Client, session: &str,
 }
 
 /// Returns `true` for transport errors and 5xx responses.
-fn may_pass(error: &ClientError) -> bool {
+fn is_transient(error: &ClientError) -> bool {
     matches!(error, ClientError::Transport { .. } | ClientError::Status { code: 500.., .. })
 }
 
 /// Returns the `wait` time for the next blocking query, or `None` after the deadline.
 pub(super) fn next_wait(deadline: Option<Instant>) -> Option<Duration> {
-    let Some(deadline) = deadline else { return Some(WAIT) };
+    let Some(deadline) = deadline else { return Some(MAX_QUERY_WAIT) };
     let left = deadline.saturating_duration_since(Instant::now());
-    (!left.is_zero()).then(|| left.min(WAIT))
+    (!left.is_zero()).then(|| left.min(MAX_QUERY_WAIT))
 }

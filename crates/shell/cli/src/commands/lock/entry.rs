@@ -9,7 +9,7 @@ use serde::Deserialize;
 use crate::client::{Client, ClientError};
 
 /// Name of the coordination key under a lock's prefix.
-pub(super) const SHARED_KEY: &str = ".lock";
+pub(super) const LOCK_KEY: &str = ".lock";
 
 /// One entry of `GET /v1/kv/…`.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -31,7 +31,7 @@ impl Entry {
 
 /// A key or key prefix to read.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct KeySelector {
     pub(super) key: String,
     /// Treats `key` as a prefix.
     pub(super) recurse: bool,
@@ -39,11 +39,11 @@ pub(super) struct Place {
 
 /// Blocking query options.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Wait {
+pub(super) struct ReadOptions {
     /// Index of the last response; 0 returns immediately.
     pub(super) index: u64,
     /// Maximum wait time; `None` uses the agent's default.
-    pub(super) span: Option<Duration>,
+    pub(super) max_wait: Option<Duration>,
     /// Requests a consistent read.
     pub(super) consistent: bool,
 }
@@ -51,11 +51,11 @@ pub(super) struct Wait {
 /// Returns the selected entries and the response's index.
 pub(super) async fn read(
     client: &Client,
-    place: &Place,
-    wait: Wait,
+    selector: &KeySelector,
+    wait: ReadOptions,
 ) -> Result<(Vec<Entry>, u64), ClientError> {
-    let mut request = client.get(&path(&place.key));
-    if place.recurse {
+    let mut request = client.get(&path(&selector.key));
+    if selector.recurse {
         request = request.query("recurse", "");
     }
     if wait.consistent {
@@ -64,12 +64,13 @@ pub(super) async fn read(
     if wait.index > 0 {
         request = request.query("index", wait.index.to_string());
     }
-    if let Some(span) = wait.span {
-        request = request.query("wait", format!("{}ms", span.as_millis()));
+    if let Some(max_wait) = wait.max_wait {
+        request = request.query("wait", format!("{}ms", max_wait.as_millis()));
     }
-    let answer = request.send().await?;
-    let index = answer.index().unwrap_or_default();
-    let entries = answer.found()?.map_or_else(|| Ok(Vec::new()), |found| found.json())?;
+    let response = request.send().await?;
+    let index = response.index().unwrap_or_default();
+    let entries =
+        response.ok_or_not_found()?.map_or_else(|| Ok(Vec::new()), |found| found.json())?;
     Ok((entries, index))
 }
 

@@ -5,13 +5,13 @@ use std::time::Duration;
 use rustix::process::{Signal, WaitOptions, getpid, kill_process, set_child_subreaper, wait};
 use tokio::time::{Instant, sleep};
 
-use crate::report::{Doing, Failure};
+use crate::report::{Failure, ResultExt};
 use crate::system::process_tree::{Process, descendants};
 
 /// Grace period between SIGTERM and SIGKILL. Others can acquire a lost lock after 15 seconds.
-pub(super) const GRACE: Duration = Duration::from_secs(5);
+pub(super) const KILL_GRACE_PERIOD: Duration = Duration::from_secs(5);
 /// Interval between scans of the process tree.
-const POLL: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The set of descendants to act on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,25 +24,26 @@ pub(super) enum Scope {
 /// Makes this process a subreaper, so that no descendant escapes. Returns its Unix session ID.
 pub(super) fn adopt_orphans() -> Result<i32, Failure> {
     let text = "Error starting handler: its processes cannot be tracked; mount /proc";
-    let own = Process::own().ok_or_else(|| Failure::new(text))?;
-    set_child_subreaper(Some(own.id)).doing("Error starting handler")?;
-    Ok(own.session)
+    let current = Process::current().ok_or_else(|| Failure::new(text))?;
+    set_child_subreaper(Some(current.id)).context("Error starting handler")?;
+    Ok(current.session)
 }
 
-/// Sends SIGTERM, then SIGKILL after [`GRACE`], and waits for the processes to exit.
+/// Sends SIGTERM, then SIGKILL after [`KILL_GRACE_PERIOD`], and waits for the processes to exit.
 ///
 /// # Errors
 /// Fails if any survive, such as those of another user.
 pub(super) async fn terminate(scope: Scope) -> Result<(), Failure> {
     // A stopped process acts on SIGTERM only once it continues.
     if wait_for_exit(scope, &[Signal::TERM, Signal::CONT], Duration::ZERO).await
-        || wait_for_exit(scope, &[], GRACE).await
-        || wait_for_exit(scope, &[Signal::KILL], GRACE).await
+        || wait_for_exit(scope, &[], KILL_GRACE_PERIOD).await
+        || wait_for_exit(scope, &[Signal::KILL], KILL_GRACE_PERIOD).await
     {
         return Ok(());
     }
-    let left = remaining(scope).unwrap_or_default();
-    let ids: Vec<String> = left.iter().map(|process| process.id.as_raw_pid().to_string()).collect();
+    let survivors = remaining(scope).unwrap_or_default();
+    let ids: Vec<String> =
+        survivors.iter().map(|process| process.id.as_raw_pid().to_string()).collect();
     let ids = ids.join(", ");
     Err(Failure::new(format!(
         "Error stopping handler: cannot kill PID {ids}; it runs without the lock"
@@ -62,7 +63,7 @@ pub(super) async fn wait_for_exit(scope: Scope, signals: &[Signal], limit: Durat
         if Instant::now() >= deadline {
             return false;
         }
-        sleep(POLL).await;
+        sleep(POLL_INTERVAL).await;
     }
     true
 }

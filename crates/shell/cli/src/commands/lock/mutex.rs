@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::contention::{Contest, next_wait};
-use super::entry::{Entry, Place, SHARED_KEY, Wait, join, path, read};
+use super::contention::{DistributedLock, next_wait};
+use super::entry::{Entry, KeySelector, LOCK_KEY, ReadOptions, join, path, read};
 use crate::client::Client;
-use crate::report::{Doing, Failure};
+use crate::report::{Failure, ResultExt};
 
 /// KV flags value that marks a lock key; Consul's clients check for it.
-const FLAGS: u64 = 0x2ddc_cbc0_58a5_0c18;
+const LOCK_FLAGS: u64 = 0x2ddc_cbc0_58a5_0c18;
 /// Delay between attempts while the key's lock-delay is in effect.
-const DELAYED: Duration = Duration::from_secs(5);
+const LOCK_DELAY_RETRY: Duration = Duration::from_secs(5);
 
 pub(super) struct Mutex {
     key: String,
@@ -20,15 +20,19 @@ pub(super) struct Mutex {
 
 impl Mutex {
     pub(super) fn new(prefix: &str) -> Self {
-        Self { key: join(prefix, SHARED_KEY) }
+        Self { key: join(prefix, LOCK_KEY) }
     }
 
     /// Reads the lock key, if it exists.
-    async fn read(&self, client: &Client, wait: Wait) -> Result<(Option<Entry>, u64), Failure> {
-        let reading = "failed to read lock";
-        let (entries, index) = read(client, &self.place(), wait).await.doing(reading)?;
+    async fn read(
+        &self,
+        client: &Client,
+        wait: ReadOptions,
+    ) -> Result<(Option<Entry>, u64), Failure> {
+        let context = "failed to read lock";
+        let (entries, index) = read(client, &self.watched_keys(), wait).await.context(context)?;
         let entry = entries.into_iter().next();
-        if entry.as_ref().is_some_and(|entry| entry.flags != FLAGS) {
+        if entry.as_ref().is_some_and(|entry| entry.flags != LOCK_FLAGS) {
             return Err(Failure::new("Existing key does not match lock use"));
         }
         Ok((entry, index))
@@ -37,15 +41,19 @@ impl Mutex {
     async fn put(
         &self,
         client: &Client,
-        verb: &'static str,
+        operation: &'static str,
         session: &str,
     ) -> Result<bool, Failure> {
-        let request = client.put(&path(&self.key)).query("flags", FLAGS.to_string());
-        request.query(verb, session).fetch().await.doing(&format!("failed to {verb} lock"))
+        let request = client.put(&path(&self.key)).query("flags", LOCK_FLAGS.to_string());
+        request
+            .query(operation, session)
+            .fetch()
+            .await
+            .context(&format!("failed to {operation} lock"))
     }
 }
 
-impl Contest for Mutex {
+impl DistributedLock for Mutex {
     fn behavior(&self) -> &'static str {
         "release"
     }
@@ -57,13 +65,13 @@ impl Contest for Mutex {
         deadline: Option<Instant>,
     ) -> Result<bool, Failure> {
         let mut index = 0;
-        while let Some(span) = next_wait(deadline) {
-            let wait = Wait { index, span: Some(span), consistent: false };
-            let (entry, seen) = self.read(client, wait).await?;
+        while let Some(max_wait) = next_wait(deadline) {
+            let wait = ReadOptions { index, max_wait: Some(max_wait), consistent: false };
+            let (entry, last_index) = self.read(client, wait).await?;
             match entry {
                 Some(entry) if entry.session == session => return Ok(true),
                 Some(entry) if !entry.session.is_empty() => {
-                    index = seen;
+                    index = last_index;
                     continue;
                 }
                 _ => {}
@@ -74,16 +82,16 @@ impl Contest for Mutex {
             // Either another session won, and the next query blocks, or the lock-delay is in
             // effect.
             index = 0;
-            let (entry, _) = self.read(client, Wait::default()).await?;
+            let (entry, _) = self.read(client, ReadOptions::default()).await?;
             if entry.is_none_or(|entry| entry.session.is_empty()) {
-                tokio::time::sleep(DELAYED.min(span)).await;
+                tokio::time::sleep(LOCK_DELAY_RETRY.min(max_wait)).await;
             }
         }
         Ok(false)
     }
 
-    fn place(&self) -> Place {
-        Place { key: self.key.clone(), recurse: false }
+    fn watched_keys(&self) -> KeySelector {
+        KeySelector { key: self.key.clone(), recurse: false }
     }
 
     fn is_held(&self, entries: &[Entry], session: &str) -> bool {
@@ -95,12 +103,14 @@ impl Contest for Mutex {
     }
 
     async fn clean_up(&self, client: &Client) -> Result<bool, Failure> {
-        let Some(entry) = self.read(client, Wait::default()).await?.0 else { return Ok(true) };
+        let Some(entry) = self.read(client, ReadOptions::default()).await?.0 else {
+            return Ok(true);
+        };
         if !entry.session.is_empty() {
             return Ok(false);
         }
         let request = client.delete(&path(&self.key));
         let request = request.query("cas", entry.modify_index.to_string());
-        request.fetch().await.doing("failed to remove lock")
+        request.fetch().await.context("failed to remove lock")
     }
 }

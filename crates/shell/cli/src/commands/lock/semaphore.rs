@@ -6,13 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::contention::{Contest, next_wait};
-use super::entry::{Entry, Place, SHARED_KEY, Wait, join, path, read};
+use super::contention::{DistributedLock, next_wait};
+use super::entry::{Entry, KeySelector, LOCK_KEY, ReadOptions, join, path, read};
 use crate::client::Client;
-use crate::report::{Doing, Failure};
+use crate::report::{Failure, ResultExt};
 
 /// KV flags value that marks semaphore keys; Consul's clients check for it.
-const FLAGS: u64 = 0xe0f6_9a2b_aa41_4de0;
+const SEMAPHORE_FLAGS: u64 = 0xe0f6_9a2b_aa41_4de0;
 
 pub(super) struct Semaphore {
     prefix: String,
@@ -22,7 +22,7 @@ pub(super) struct Semaphore {
 /// Value of the coordination key, in the format of Consul's clients.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-struct Shared {
+struct SemaphoreState {
     limit: u64,
     /// Session IDs of the holders.
     holders: BTreeMap<String, bool>,
@@ -33,41 +33,47 @@ impl Semaphore {
         Self { prefix: prefix.to_owned(), limit }
     }
 
-    fn shared_key(&self) -> String {
-        join(&self.prefix, SHARED_KEY)
+    fn lock_key(&self) -> String {
+        join(&self.prefix, LOCK_KEY)
     }
 
     /// Returns the semaphore's state and its key's modify index (0 if absent). Holders whose
     /// session has ended are pruned.
-    fn shared(&self, entries: &[Entry]) -> Result<(Shared, u64), Failure> {
-        let key = self.shared_key();
+    fn state(&self, entries: &[Entry]) -> Result<(SemaphoreState, u64), Failure> {
+        let key = self.lock_key();
         let Some(entry) = entries.iter().find(|entry| entry.key == key) else {
-            return Ok((Shared { limit: self.limit, holders: BTreeMap::new() }, 0));
+            return Ok((SemaphoreState { limit: self.limit, holders: BTreeMap::new() }, 0));
         };
-        if entry.flags != FLAGS {
+        if entry.flags != SEMAPHORE_FLAGS {
             return Err(Failure::new("Existing key does not match semaphore use"));
         }
-        let mut shared: Shared =
-            serde_json::from_slice(&entry.value()).doing("lock decoding failed")?;
+        let mut state: SemaphoreState =
+            serde_json::from_slice(&entry.value()).context("lock decoding failed")?;
         let alive: BTreeSet<&str> = entries.iter().map(|entry| entry.session.as_str()).collect();
-        shared.holders.retain(|session, _| alive.contains(session.as_str()));
-        Ok((shared, entry.modify_index))
+        state.holders.retain(|session, _| alive.contains(session.as_str()));
+        Ok((state, entry.modify_index))
     }
 
-    async fn read(&self, client: &Client, wait: Wait) -> Result<(Vec<Entry>, u64), Failure> {
-        read(client, &self.place(), wait).await.doing("failed to read prefix")
+    async fn read(&self, client: &Client, wait: ReadOptions) -> Result<(Vec<Entry>, u64), Failure> {
+        read(client, &self.watched_keys(), wait).await.context("failed to read prefix")
     }
 
     /// Writes the state by check-and-set. Returns `false` on a conflict.
-    async fn write(&self, client: &Client, shared: &Shared, index: u64) -> Result<bool, Failure> {
-        let value = serde_json::to_vec(shared).doing("lock encoding failed")?;
-        let request = client.put(&path(&self.shared_key())).query("flags", FLAGS.to_string());
+    async fn write(
+        &self,
+        client: &Client,
+        state: &SemaphoreState,
+        index: u64,
+    ) -> Result<bool, Failure> {
+        let value = serde_json::to_vec(state).context("lock encoding failed")?;
+        let request =
+            client.put(&path(&self.lock_key())).query("flags", SEMAPHORE_FLAGS.to_string());
         let request = request.query("cas", index.to_string()).bytes(value);
-        request.fetch().await.doing("failed to update lock")
+        request.fetch().await.context("failed to update lock")
     }
 }
 
-impl Contest for Semaphore {
+impl DistributedLock for Semaphore {
     fn behavior(&self) -> &'static str {
         "delete"
     }
@@ -78,29 +84,29 @@ impl Contest for Semaphore {
         session: &str,
         deadline: Option<Instant>,
     ) -> Result<bool, Failure> {
-        let making = "failed to make contender entry";
+        let context = "failed to make contender entry";
         let request = client.put(&path(&join(&self.prefix, session)));
-        let request = request.query("flags", FLAGS.to_string()).query("acquire", session);
-        if !request.fetch::<bool>().await.doing(making)? {
-            return Err(Failure::new(making));
+        let request = request.query("flags", SEMAPHORE_FLAGS.to_string()).query("acquire", session);
+        if !request.fetch::<bool>().await.context(context)? {
+            return Err(Failure::new(context));
         }
         let mut index = 0;
-        while let Some(span) = next_wait(deadline) {
-            let wait = Wait { index, span: Some(span), consistent: false };
-            let (entries, seen) = self.read(client, wait).await?;
-            let (mut shared, version) = self.shared(&entries)?;
-            if shared.limit != self.limit {
+        while let Some(max_wait) = next_wait(deadline) {
+            let wait = ReadOptions { index, max_wait: Some(max_wait), consistent: false };
+            let (entries, last_index) = self.read(client, wait).await?;
+            let (mut state, modify_index) = self.state(&entries)?;
+            if state.limit != self.limit {
                 return Err(Failure::new(format!(
                     "semaphore limit conflict (lock: {}, local: {})",
-                    shared.limit, self.limit
+                    state.limit, self.limit
                 )));
             }
-            if shared.holders.len() as u64 >= shared.limit {
-                index = seen;
+            if state.holders.len() as u64 >= state.limit {
+                index = last_index;
                 continue;
             }
-            shared.holders.insert(session.to_owned(), true);
-            if self.write(client, &shared, version).await? {
+            state.holders.insert(session.to_owned(), true);
+            if self.write(client, &state, modify_index).await? {
                 return Ok(true);
             }
             index = 0;
@@ -108,37 +114,37 @@ impl Contest for Semaphore {
         Ok(false)
     }
 
-    fn place(&self) -> Place {
-        Place { key: self.prefix.clone(), recurse: true }
+    fn watched_keys(&self) -> KeySelector {
+        KeySelector { key: self.prefix.clone(), recurse: true }
     }
 
     fn is_held(&self, entries: &[Entry], session: &str) -> bool {
-        self.shared(entries).is_ok_and(|(shared, _)| shared.holders.contains_key(session))
+        self.state(entries).is_ok_and(|(state, _)| state.holders.contains_key(session))
     }
 
     async fn release(&self, client: &Client, session: &str) -> Result<bool, Failure> {
         let was_held = loop {
-            let (entries, _) = self.read(client, Wait::default()).await?;
-            let (mut shared, version) = self.shared(&entries)?;
-            if shared.holders.remove(session).is_none()
-                || self.write(client, &shared, version).await?
+            let (entries, _) = self.read(client, ReadOptions::default()).await?;
+            let (mut state, modify_index) = self.state(&entries)?;
+            if state.holders.remove(session).is_none()
+                || self.write(client, &state, modify_index).await?
             {
                 break self.is_held(&entries, session);
             }
         };
         let request = client.delete(&path(&join(&self.prefix, session)));
-        request.send_ok().await.doing("failed to remove contender entry")?;
+        request.send_ok().await.context("failed to remove contender entry")?;
         Ok(was_held)
     }
 
     async fn clean_up(&self, client: &Client) -> Result<bool, Failure> {
-        let (entries, _) = self.read(client, Wait::default()).await?;
-        let (shared, version) = self.shared(&entries)?;
-        if version == 0 || !shared.holders.is_empty() {
-            return Ok(version == 0);
+        let (entries, _) = self.read(client, ReadOptions::default()).await?;
+        let (state, modify_index) = self.state(&entries)?;
+        if modify_index == 0 || !state.holders.is_empty() {
+            return Ok(modify_index == 0);
         }
-        let request = client.delete(&path(&self.shared_key())).query("cas", version.to_string());
-        request.fetch().await.doing("failed to remove semaphore")
+        let request = client.delete(&path(&self.lock_key())).query("cas", modify_index.to_string());
+        request.fetch().await.context("failed to remove semaphore")
     }
 }
 
@@ -154,13 +160,13 @@ mod tests {
         // {"Limit":2,"Holders":{"a":true,"b":true}}
         let value = "eyJMaW1pdCI6MiwiSG9sZGVycyI6eyJhIjp0cnVlLCJiIjp0cnVlfX0=";
         let rows = json!([
-            {"Key": "jobs/.lock", "Flags": FLAGS, "Value": value, "ModifyIndex": 7},
-            {"Key": "jobs/b", "Flags": FLAGS, "Session": "b", "ModifyIndex": 5},
+            {"Key": "jobs/.lock", "Flags": SEMAPHORE_FLAGS, "Value": value, "ModifyIndex": 7},
+            {"Key": "jobs/b", "Flags": SEMAPHORE_FLAGS, "Session": "b", "ModifyIndex": 5},
         ]);
         let entries: Vec<Entry> = serde_json::from_value(rows).unwrap();
-        let (shared, version) = semaphore.shared(&entries).unwrap();
-        let holders: Vec<&str> = shared.holders.keys().map(String::as_str).collect();
-        assert_eq!((holders, version), (vec!["b"], 7));
+        let (state, modify_index) = semaphore.state(&entries).unwrap();
+        let holders: Vec<&str> = state.holders.keys().map(String::as_str).collect();
+        assert_eq!((holders, modify_index), (vec!["b"], 7));
         assert!(semaphore.is_held(&entries, "b") && !semaphore.is_held(&entries, "a"));
     }
 }

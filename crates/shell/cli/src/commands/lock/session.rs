@@ -9,16 +9,17 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use crate::client::{Client, ClientError};
 
 /// Session TTL, in seconds.
-const TTL: u64 = 15;
+const TTL_SECS: u64 = 15;
 /// Maximum time without a successful renewal. The server invalidates the session after twice the
 /// TTL, and the job must have exited by then.
-const LONGEST: Duration = Duration::from_secs(2 * TTL - super::job::GRACE.as_secs() - 1);
+const RENEWAL_DEADLINE: Duration =
+    Duration::from_secs(2 * TTL_SECS - super::job::KILL_GRACE_PERIOD.as_secs() - 1);
 /// Interval between renewals, and the timeout of each.
-const BETWEEN: Duration = Duration::from_secs(TTL / 2);
+const RENEW_INTERVAL: Duration = Duration::from_secs(TTL_SECS / 2);
 /// Timeout for destroying the session.
-const PARTING: Duration = Duration::from_secs(2);
+const DESTROY_TIMEOUT: Duration = Duration::from_secs(2);
 /// Delay after a failed renewal.
-const PAUSE: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 #[derive(Deserialize)]
 #[serde(rename_all = "UPPERCASE")]
@@ -27,40 +28,40 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    pub(crate) async fn begin(
+    pub(crate) async fn create(
         client: &Client,
         name: &str,
         behavior: &str,
     ) -> Result<Self, ClientError> {
-        let wanted = json!({ "Name": name, "TTL": format!("{TTL}s"), "Behavior": behavior });
-        client.put("/v1/session/create").json(&wanted).fetch().await
+        let body = json!({ "Name": name, "TTL": format!("{TTL_SECS}s"), "Behavior": behavior });
+        client.put("/v1/session/create").json(&body).fetch().await
     }
 
     /// Renews the session until it is lost: the agent reports it missing, or no renewal succeeds
     /// before it would expire. The latter covers a dead connection, which the lock watch would not
     /// notice.
-    pub(crate) async fn keep(&self, client: &Client) {
-        let mut end = Instant::now() + LONGEST;
-        let mut pause = BETWEEN;
-        while Instant::now() < end {
-            sleep(pause).await;
-            let asked = Instant::now();
+    pub(crate) async fn renew_until_lost(&self, client: &Client) {
+        let mut deadline = Instant::now() + RENEWAL_DEADLINE;
+        let mut delay = RENEW_INTERVAL;
+        while Instant::now() < deadline {
+            sleep(delay).await;
+            let sent_at = Instant::now();
             let renewal = client.put(&format!("/v1/session/renew/{}", self.id)).send_ok();
-            pause = match timeout_at(end.min(asked + BETWEEN), renewal).await {
+            delay = match timeout_at(deadline.min(sent_at + RENEW_INTERVAL), renewal).await {
                 Ok(Ok(_)) => {
-                    end = asked + LONGEST;
-                    BETWEEN
+                    deadline = sent_at + RENEWAL_DEADLINE;
+                    RENEW_INTERVAL
                 }
                 Ok(Err(ClientError::Status { code: 404, .. })) => return,
-                _ => PAUSE,
+                _ => RETRY_DELAY,
             };
         }
     }
 
     /// Destroys the session. If the agent is unreachable, it expires by TTL instead.
-    pub(crate) async fn end(&self, client: &Client) {
-        let end = client.put(&format!("/v1/session/destroy/{}", self.id)).send();
-        drop(timeout(PARTING, end).await);
+    pub(crate) async fn destroy(&self, client: &Client) {
+        let destroy = client.put(&format!("/v1/session/destroy/{}", self.id)).send();
+        drop(timeout(DESTROY_TIMEOUT, destroy).await);
     }
 }
 
@@ -79,7 +80,7 @@ mod tests {
     const NOT_FOUND: &[u8] = b"HTTP/1.1 404 x\r\nContent-Length: 0\r\n\r\n";
 
     /// Returns a listener that stands in for an unresponsive agent, a client for it, and a session.
-    fn parties() -> (TcpListener, Client, Session) {
+    fn setup() -> (TcpListener, Client, Session) {
         let agent = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = agent.local_addr().unwrap().to_string();
         let environment = Environment {
@@ -94,24 +95,25 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn session_is_lost_when_agent_is_unresponsive() {
-        let (_agent, client, session) = parties();
-        let kept = timeout(Duration::from_secs(3_600), session.keep(&client));
-        kept.await.expect("renewal should give up");
+        let (_agent, client, session) = setup();
+        let renewal = timeout(Duration::from_secs(3_600), session.renew_until_lost(&client));
+        renewal.await.expect("renewal should give up");
     }
 
     #[tokio::test(start_paused = true)]
     async fn session_is_lost_when_renewal_returns_404() {
-        let (agent, client, session) = parties();
+        let (agent, client, session) = setup();
         // The paused clock does not auto-advance while a blocking task runs.
-        let answered = tokio::task::spawn_blocking(move || {
+        let responder = tokio::task::spawn_blocking(move || {
             let (mut stream, _) = agent.accept().unwrap();
             assert!(stream.read(&mut [0; 1024]).unwrap() > 0);
             stream.write_all(NOT_FOUND).unwrap();
             stream
         });
-        let begun = Instant::now();
-        let (_, ()) = tokio::join!(session.keep(&client), tokio::time::advance(BETWEEN));
-        assert!(Instant::now() < begun + 2 * BETWEEN, "a 404 should not be retried");
-        drop(answered.await);
+        let started = Instant::now();
+        let (_, ()) =
+            tokio::join!(session.renew_until_lost(&client), tokio::time::advance(RENEW_INTERVAL));
+        assert!(Instant::now() < started + 2 * RENEW_INTERVAL, "a 404 should not be retried");
+        drop(responder.await);
     }
 }

@@ -18,7 +18,7 @@ use tokio::time::timeout;
 
 use super::job::{self, Scope};
 use crate::environment::Environment;
-use crate::report::{Console, Doing, Failure};
+use crate::report::{Console, Failure, ResultExt};
 use crate::system::interrupt::Interrupt;
 
 /// The `argv[0]` that runs this binary as a supervisor. Not a user-facing command.
@@ -34,14 +34,14 @@ pub(super) const TERMINATED: u8 = 4;
 /// seconds, which leaves time for [`job::GRACE`].
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(15);
 /// Time allowed for background processes to exit or daemonize after the program exits.
-const SETTLE: Duration = Duration::from_secs(1);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs a job and returns the exit code: 0 only if the program succeeded and nothing was killed.
 /// `arguments` are the PID of `consul lock`, the program and its arguments. Errors go to stderr.
 pub fn supervise(arguments: impl Iterator<Item = OsString>) -> i32 {
-    let mut console = Environment::of_process().console;
+    let mut console = Environment::from_process().console;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.doing("Error starting handler");
+    let runtime = runtime.context("Error starting handler");
     match runtime.and_then(|runtime| runtime.block_on(run(arguments, &mut console))) {
         Ok(code) => code.into(),
         Err(failure) => console.fail(&failure),
@@ -52,26 +52,26 @@ async fn run(
     mut arguments: impl Iterator<Item = OsString>,
     console: &mut Console,
 ) -> Result<u8, Failure> {
-    let starting = "Error starting handler";
-    let mut stop = Interrupt::listen().doing(starting)?;
-    let mut exits = signal(SignalKind::child()).doing(starting)?;
-    let mut heartbeats = signal(SignalKind::from_raw(HEARTBEAT.as_raw())).doing(starting)?;
-    set_parent_process_death_signal(Some(Signal::TERM)).doing(starting)?;
+    let context = "Error starting handler";
+    let mut stop = Interrupt::listen().context(context)?;
+    let mut exits = signal(SignalKind::child()).context(context)?;
+    let mut heartbeats = signal(SignalKind::from_raw(HEARTBEAT.as_raw())).context(context)?;
+    set_parent_process_death_signal(Some(Signal::TERM)).context(context)?;
     // Check the parent afterwards: the death signal is not sent if it has already exited.
     let parent: Option<i32> = arguments.next().and_then(|id| id.to_str()?.parse().ok());
     if parent != Some(Pid::as_raw(getppid())) {
-        return Err(Failure::new(format!("{starting}: consul lock has exited")));
+        return Err(Failure::new(format!("{context}: consul lock has exited")));
     }
     let session = job::adopt_orphans()?;
     let program = Command::new(arguments.next().unwrap_or_default()).args(arguments).spawn();
-    let program = Pid::from_child(&program.doing(starting)?);
+    let program = Pid::from_child(&program.context(context)?);
     // Fails only for the leader of a process group, which a new child is not.
     let _ = setsid();
     let status = tokio::select! {
         biased;
         () = stop.wait() => return job::terminate(Scope::All).await.map(|()| TERMINATED),
-        status = exit_of(program, &mut exits) => status,
-        () = silence(async || heartbeats.recv().await) => {
+        status = wait_for_program(program, &mut exits) => status,
+        () = heartbeat_timeout(async || heartbeats.recv().await) => {
             job::terminate(Scope::All).await?;
             let text = "consul lock was stopped and could not renew its session: the child was killed";
             return Err(Failure::new(text).exit(ABANDONED));
@@ -83,20 +83,22 @@ async fn run(
         return Err(Failure::new(format!("Error running handler: signal: {signal}")));
     };
     let background = Scope::Session(session);
-    let on_success = match stop.or(job::wait_for_exit(background, &[], SETTLE)).await {
-        Some(true) => 0,
-        Some(false) => {
-            job::terminate(background).await?;
-            console.say(
-                "Terminated background processes of the child; start them with setsid if they \
+    let on_success =
+        match stop.run_until_interrupted(job::wait_for_exit(background, &[], SETTLE_TIMEOUT)).await
+        {
+            Some(true) => 0,
+            Some(false) => {
+                job::terminate(background).await?;
+                console.print_stderr(
+                    "Terminated background processes of the child; start them with setsid if they \
                  should outlive the lock",
-            );
-            // Report failure because their work is unfinished, like that of `gzip` in
-            // `dump > >(gzip > file)`.
-            1
-        }
-        None => job::terminate(Scope::All).await.map(|()| TERMINATED)?,
-    };
+                );
+                // Report failure because their work is unfinished, like that of `gzip` in
+                // `dump > >(gzip > file)`.
+                1
+            }
+            None => job::terminate(Scope::All).await.map(|()| TERMINATED)?,
+        };
     match code {
         0 => Ok(on_success),
         code => Err(Failure::new(format!("Error running handler: exit status {code}"))),
@@ -104,7 +106,7 @@ async fn run(
 }
 
 /// Waits for the program, and reaps adopted orphans meanwhile.
-async fn exit_of(program: Pid, exits: &mut unix::Signal) -> WaitStatus {
+async fn wait_for_program(program: Pid, exits: &mut unix::Signal) -> WaitStatus {
     loop {
         while let Ok(Some((id, status))) = wait(WaitOptions::NOHANG) {
             if id == program {
@@ -116,7 +118,7 @@ async fn exit_of(program: Pid, exits: &mut unix::Signal) -> WaitStatus {
 }
 
 /// Returns once no heartbeat has arrived for [`HEARTBEAT_TIMEOUT`].
-async fn silence(mut heartbeat: impl AsyncFnMut() -> Option<()>) {
+async fn heartbeat_timeout(mut heartbeat: impl AsyncFnMut() -> Option<()>) {
     while timeout(HEARTBEAT_TIMEOUT, heartbeat()).await == Ok(Some(())) {}
 }
 
@@ -127,7 +129,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn times_out_at_first_missed_heartbeat() {
         let mut gaps = [1, 14, 1, 16, 1].map(Duration::from_secs).into_iter();
-        silence(async || {
+        heartbeat_timeout(async || {
             tokio::time::sleep(gaps.next()?).await;
             Some(())
         })

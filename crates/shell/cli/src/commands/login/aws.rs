@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use auth::entity_of;
+use auth::parse_aws_entity;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::json;
 use syntax::gotime::GoTime;
@@ -12,22 +12,22 @@ use tokio::time::timeout;
 
 use super::aws_credentials;
 use super::aws_profile::Profile;
-use super::signature::{Credentials, Form, signed};
+use super::signature::{Credentials, FormRequest, signed_headers};
 use crate::client::{Client, ClientOptions, encode_query};
 use crate::environment::Environment;
 use crate::goflag::FlagSet;
 use crate::report::Failure;
 
-const BODY: &str = "Action=GetCallerIdentity&Version=2011-06-15";
-const FORM: &str = "application/x-www-form-urlencoded; charset=utf-8";
+const GET_CALLER_IDENTITY_BODY: &str = "Action=GetCallerIdentity&Version=2011-06-15";
+const FORM_CONTENT_TYPE: &str = "application/x-www-form-urlencoded; charset=utf-8";
 /// Timeout for STS requests. STS is often unreachable from private networks.
-const PATIENCE: Duration = Duration::from_secs(30);
+const STS_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The `-aws-…` flags.
 #[derive(Default)]
 pub(super) struct AwsFlags {
-    auto: bool,
-    entity: bool,
+    auto_bearer_token: bool,
+    include_entity: bool,
     endpoint: String,
     region: String,
     server_id: String,
@@ -41,10 +41,10 @@ impl AwsFlags {
         let doc = "Log in with a signed AWS request instead of a bearer token file. Credentials come \
              from the flags, the environment, a web identity, ~/.aws, or the container or \
              instance role.";
-        set.switch(&mut self.auto, "aws-auto-bearer-token", doc);
+        set.switch(&mut self.auto_bearer_token, "aws-auto-bearer-token", doc);
         let doc = "Include the path and tags of the IAM role or user, for auth methods with \
              EnableIAMEntityDetails. Requires the iam:GetRole or iam:GetUser permission.";
-        set.switch(&mut self.entity, "aws-include-entity", doc);
+        set.switch(&mut self.include_entity, "aws-include-entity", doc);
         let doc = "URL of the STS endpoint. Default: the regional endpoint.";
         set.string(&mut self.endpoint, "aws-sts-endpoint", doc);
         let doc = "AWS region. Environment: AWS_REGION.";
@@ -61,16 +61,18 @@ impl AwsFlags {
     }
 
     /// Returns `true` if `-aws-auto-bearer-token` is set.
-    pub(super) const fn makes_bearer(&self) -> bool {
-        self.auto
+    pub(super) const fn generates_bearer_token(&self) -> bool {
+        self.auto_bearer_token
     }
 
     /// Validates the combination of flags.
-    pub(super) fn check(&self) -> Result<(), Failure> {
+    pub(super) fn validate(&self) -> Result<(), Failure> {
         let Self { endpoint, region, server_id, key_id, secret, session, .. } = self;
         let others = [endpoint, region, server_id, key_id, secret, session];
         let missing = |flag: &str| Err(Failure::new(format!("Missing '{flag}' flag")));
-        if !self.auto && (self.entity || others.iter().any(|value| !value.is_empty())) {
+        if !self.auto_bearer_token
+            && (self.include_entity || others.iter().any(|value| !value.is_empty()))
+        {
             return missing("-aws-auto-bearer-token");
         }
         match (key_id.is_empty(), secret.is_empty()) {
@@ -85,29 +87,29 @@ impl AwsFlags {
     pub(super) async fn bearer(&self, environment: &Environment) -> Result<String, String> {
         let region = &*self.region(environment)?;
         let url = match self.endpoint.as_str() {
-            "" => format!("https://sts.{region}.{}/", Partition::of(region).domain),
+            "" => format!("https://sts.{region}.{}/", Partition::for_region(region).domain),
             endpoint => format!("{}/", endpoint.trim_end_matches('/')),
         };
-        let by = self.credentials(environment, &url).await?;
+        let credentials = self.credentials(environment, &url).await?;
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
         let now = i64::try_from(now).ok().and_then(|now| GoTime::new(now, 0));
         let signer = Signer {
-            by,
+            credentials,
             time: now.unwrap_or(GoTime::ZERO).rfc3339().replace(['-', ':'], ""),
             server_id: &self.server_id,
         };
         let identity = Target { url, region, service: "sts" };
-        let more = match self.entity {
+        let extra_headers = match self.include_entity {
             true => signer.entity(&identity, environment).await?,
             false => Vec::new(),
         };
-        let headers = signer.headers(&identity, BODY, more);
+        let headers = signer.headers(&identity, GET_CALLER_IDENTITY_BODY, extra_headers);
         let encoded = |text: &str| STANDARD.encode(text);
         Ok(json!({
             "iam_http_request_method": "POST",
             "iam_request_url": encoded(&identity.url),
-            "iam_request_headers": encoded(&in_json(headers)),
-            "iam_request_body": encoded(BODY),
+            "iam_request_headers": encoded(&headers_to_json(headers)),
+            "iam_request_body": encoded(GET_CALLER_IDENTITY_BODY),
         })
         .to_string())
     }
@@ -115,8 +117,8 @@ impl AwsFlags {
     fn region(&self, environment: &Environment) -> Result<String, String> {
         let variables = ["AWS_REGION", "AWS_DEFAULT_REGION"];
         let variables = variables.map(|name| environment.variable(name).unwrap_or_default());
-        let mut named = [self.region.as_str()].into_iter().chain(variables);
-        let region = match named.find(|region| !region.is_empty()) {
+        let mut candidates = [self.region.as_str()].into_iter().chain(variables);
+        let region = match candidates.find(|region| !region.is_empty()) {
             Some(region) => Some(region.to_owned()),
             None => Profile::load(environment)?.region(),
         };
@@ -134,8 +136,8 @@ impl AwsFlags {
             return Ok(Credentials { key_id, secret, session: self.session.clone() });
         }
         let variables = ["AWS_ENDPOINT_URL_STS", "AWS_ENDPOINT_URL"];
-        let named = variables.into_iter().find_map(|name| environment.variable(name));
-        let sts = named.filter(|_| self.endpoint.is_empty()).unwrap_or(sts);
+        let endpoint_override = variables.into_iter().find_map(|name| environment.variable(name));
+        let sts = endpoint_override.filter(|_| self.endpoint.is_empty()).unwrap_or(sts);
         Box::pin(aws_credentials::find(environment, sts)).await
     }
 }
@@ -155,7 +157,7 @@ struct Partition {
 }
 
 impl Partition {
-    fn of(region: &str) -> Self {
+    fn for_region(region: &str) -> Self {
         let (domain, iam, iam_region) = match region {
             region if region.starts_with("cn-") => {
                 ("amazonaws.com.cn", "iam.cn-north-1.amazonaws.com.cn", "cn-north-1")
@@ -171,29 +173,36 @@ impl Partition {
 
 /// Signs requests with one set of credentials and one timestamp.
 struct Signer<'s> {
-    by: Credentials,
+    credentials: Credentials,
     time: String,
     server_id: &'s str,
 }
 
 impl Signer<'_> {
-    /// Returns the headers of a signed form request, including `more`, whose names must be
+    /// Returns the headers of a signed form request, including `extra_headers`, whose names must be
     /// lowercase.
     fn headers(
         &self,
-        to: &Target<'_>,
+        target: &Target<'_>,
         body: &str,
-        more: Vec<(String, String)>,
+        extra_headers: Vec<(String, String)>,
     ) -> Vec<(String, String)> {
-        let rest = to.url.split_once("://").map_or("", |(_, rest)| rest);
+        let rest = target.url.split_once("://").map_or("", |(_, rest)| rest);
         let (host, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
-        let mut headers = more;
-        headers.push(("content-type".to_owned(), FORM.to_owned()));
+        let mut headers = extra_headers;
+        headers.push(("content-type".to_owned(), FORM_CONTENT_TYPE.to_owned()));
         if !self.server_id.is_empty() {
             headers.push(("x-consul-iam-serverid".to_owned(), self.server_id.to_owned()));
         }
-        let form = Form { host, path, region: to.region, service: to.service, body, headers };
-        signed(&form, &self.by, &self.time)
+        let form = FormRequest {
+            host,
+            path,
+            region: target.region,
+            service: target.service,
+            body,
+            headers,
+        };
+        signed_headers(&form, &self.credentials, &self.time)
     }
 
     /// Builds the signed `iam:GetRole` or `iam:GetUser` request, encoded as headers of the identity
@@ -203,29 +212,32 @@ impl Signer<'_> {
         identity: &Target<'_>,
         environment: &Environment,
     ) -> Result<Vec<(String, String)>, String> {
-        let failed = |error: String| format!("failed to get the caller's identity: {error}");
-        let options = ClientOptions::elsewhere(&identity.url);
-        let options = options.map(|options| options.with_proxy_of(environment));
-        let client = options.and_then(Client::new).map_err(|error| failed(error.to_string()))?;
-        let headers = self.headers(identity, BODY, Vec::new());
-        let asked = client.post("/").headers(headers).bytes(BODY.into()).send_ok();
-        let silent = |_| {
+        let identity_error =
+            |error: String| format!("failed to get the caller's identity: {error}");
+        let options = ClientOptions::external(&identity.url);
+        let options = options.map(|options| options.with_proxy_from_env(environment));
+        let client =
+            options.and_then(Client::new).map_err(|error| identity_error(error.to_string()))?;
+        let headers = self.headers(identity, GET_CALLER_IDENTITY_BODY, Vec::new());
+        let request =
+            client.post("/").headers(headers).bytes(GET_CALLER_IDENTITY_BODY.into()).send_ok();
+        let timed_out = |_| {
             let host = &identity.url;
-            failed(format!(
-                "no response from {host} within {PATIENCE:?}; set another endpoint with \
+            identity_error(format!(
+                "no response from {host} within {STS_TIMEOUT:?}; set another endpoint with \
                  -aws-sts-endpoint"
             ))
         };
-        let asked = timeout(PATIENCE, asked).await.map_err(silent)?;
-        let answer = asked.map_err(|error| failed(error.to_string()))?;
-        let found = entity_of(&String::from_utf8_lossy(&answer.body));
-        let (kind, name) = found.map_err(|error| failed(error.to_string()))?;
+        let request = timeout(STS_TIMEOUT, request).await.map_err(timed_out)?;
+        let response = request.map_err(|error| identity_error(error.to_string()))?;
+        let found = parse_aws_entity(&String::from_utf8_lossy(&response.body));
+        let (kind, name) = found.map_err(|error| identity_error(error.to_string()))?;
 
-        let Partition { iam, iam_region, .. } = Partition::of(identity.region);
+        let Partition { iam, iam_region, .. } = Partition::for_region(identity.region);
         let target = Target { url: format!("https://{iam}/"), region: iam_region, service: "iam" };
         let name = encode_query(&name);
         let body = format!("Action=Get{kind}&{kind}Name={name}&Version=2010-05-08");
-        let headers = in_json(self.headers(&target, &body, Vec::new()));
+        let headers = headers_to_json(self.headers(&target, &body, Vec::new()));
         let parts = [("method", "POST".to_owned()), ("url", target.url), ("headers", headers)];
         let parts = parts.into_iter().chain([("body", body)]);
         Ok(parts.map(|(part, value)| (format!("x-consul-iam-getentity-{part}"), value)).collect())
@@ -234,12 +246,12 @@ impl Signer<'_> {
 
 /// Serializes headers as JSON with canonical capitalization, the only form that Consul servers
 /// recognize.
-fn in_json(headers: Vec<(String, String)>) -> String {
-    let capital = |word: &str| match word.split_at_checked(1) {
+fn headers_to_json(headers: Vec<(String, String)>) -> String {
+    let capitalize = |word: &str| match word.split_at_checked(1) {
         Some((first, rest)) => first.to_ascii_uppercase() + rest,
         None => String::new(),
     };
-    let named = |name: &str| name.split('-').map(capital).collect::<Vec<_>>().join("-");
-    let headers = headers.into_iter().map(|(name, value)| (named(&name), [value]));
+    let canonicalize = |name: &str| name.split('-').map(capitalize).collect::<Vec<_>>().join("-");
+    let headers = headers.into_iter().map(|(name, value)| (canonicalize(&name), [value]));
     json!(headers.collect::<BTreeMap<_, _>>()).to_string()
 }

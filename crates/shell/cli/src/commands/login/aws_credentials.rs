@@ -17,24 +17,25 @@ pub(super) async fn find(environment: &Environment, sts: &str) -> Result<Credent
         return Ok(Credentials { key_id, secret, session });
     }
     if let Some(file) = environment.variable("AWS_WEB_IDENTITY_TOKEN_FILE") {
-        let found = aws_remote::of_web_identity(environment, file, sts).await;
-        return found.map_err(|error| format!("failed to assume a role by web identity: {error}"));
+        let credentials = aws_remote::from_web_identity(environment, file, sts).await;
+        return credentials
+            .map_err(|error| format!("failed to assume a role by web identity: {error}"));
     }
-    if let Some(found) = Profile::load(environment)?.credentials()? {
-        return Ok(found);
+    if let Some(credentials) = Profile::load(environment)?.credentials()? {
+        return Ok(credentials);
     }
     let relative = environment.variable("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI");
     let full = environment.variable("AWS_CONTAINER_CREDENTIALS_FULL_URI");
     if let Some(url) = aws_remote::container_url(relative, full)? {
-        let found = aws_remote::of_container(environment, &url).await;
-        return found
+        let credentials = aws_remote::from_container(environment, &url).await;
+        return credentials
             .map_err(|error| format!("failed to get the container's credentials: {error}"));
     }
-    let found = match aws_remote::is_true(environment, "AWS_EC2_METADATA_DISABLED") {
+    let credentials = match aws_remote::is_true(environment, "AWS_EC2_METADATA_DISABLED") {
         true => Err("disabled by AWS_EC2_METADATA_DISABLED".to_owned()),
-        false => aws_remote::of_instance(environment).await,
+        false => aws_remote::from_instance_metadata(environment).await,
     };
-    found.map_err(|error| {
+    credentials.map_err(|error| {
         format!(
             "no AWS credentials in flags, environment or ~/.aws, and no web identity or container \
              role; instance metadata: {error}"

@@ -8,7 +8,8 @@ use crate::environment::Environment;
 use crate::input;
 
 /// Profile settings that select an unsupported credential source.
-const UNSUPPORTED: [&str; 4] = ["role_arn", "credential_process", "sso_session", "sso_start_url"];
+const UNSUPPORTED_SETTINGS: [&str; 4] =
+    ["role_arn", "credential_process", "sso_session", "sso_start_url"];
 
 /// The profile selected by `AWS_PROFILE`.
 pub(super) struct Profile {
@@ -25,11 +26,12 @@ impl Profile {
         for (variable, file) in
             [("AWS_CONFIG_FILE", "config"), ("AWS_SHARED_CREDENTIALS_FILE", "credentials")]
         {
-            let usual = || environment.variable("HOME").map(|home| format!("{home}/.aws/{file}"));
-            let path = environment.variable(variable).map(str::to_owned).or_else(usual);
+            let default_path =
+                || environment.variable("HOME").map(|home| format!("{home}/.aws/{file}"));
+            let path = environment.variable(variable).map(str::to_owned).or_else(default_path);
             let Some(path) = path else { continue };
-            let found = std::fs::metadata(environment.path(&path));
-            if found
+            let metadata = std::fs::metadata(environment.path(&path));
+            if metadata
                 .is_err_and(|e| matches!(e.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory))
             {
                 continue;
@@ -62,7 +64,9 @@ impl Profile {
                 ));
             }
         }
-        if let Some(setting) = UNSUPPORTED.into_iter().find(|setting| value(setting).is_some()) {
+        if let Some(setting) =
+            UNSUPPORTED_SETTINGS.into_iter().find(|setting| value(setting).is_some())
+        {
             return Err(format!(
                 "{setting} in the AWS profile {name:?} is not supported; put its credentials into \
                  the environment with `aws configure export-credentials --format env`"

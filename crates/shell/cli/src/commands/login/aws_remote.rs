@@ -29,7 +29,7 @@ const CONTAINER_HOSTS: [IpAddr; 3] = [
     IpAddr::V6(Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x23)),
 ];
 
-const ROLES: &str = "/latest/meta-data/iam/security-credentials/";
+const ROLES_PATH: &str = "/latest/meta-data/iam/security-credentials/";
 
 /// Returns `true` if the variable is set to `true`, ignoring case.
 pub(super) fn is_true(environment: &Environment, name: &str) -> bool {
@@ -37,7 +37,7 @@ pub(super) fn is_true(environment: &Environment, name: &str) -> bool {
 }
 
 /// Exchanges the token in `file` for the credentials of `AWS_ROLE_ARN`.
-pub(super) async fn of_web_identity(
+pub(super) async fn from_web_identity(
     environment: &Environment,
     file: &str,
     sts: &str,
@@ -50,7 +50,8 @@ pub(super) async fn of_web_identity(
         "Action=AssumeRoleWithWebIdentity&Version=2011-06-15&RoleArn={role}\
          &RoleSessionName={session}&WebIdentityToken={token}"
     );
-    let options = ClientOptions::elsewhere(sts).map(|options| options.with_proxy_of(environment));
+    let options =
+        ClientOptions::external(sts).map(|options| options.with_proxy_from_env(environment));
     let client = options.and_then(Client::new).map_err(|error| error.to_string())?;
     let form = header("content-type", "application/x-www-form-urlencoded");
     let response = send(client.post("/").headers(form).bytes(body.into()), TIMEOUT).await?;
@@ -59,7 +60,7 @@ pub(super) async fn of_web_identity(
         let code = aws_error(&xml).unwrap_or_else(|| "no error code".to_owned());
         return Err(format!("STS responded with status {} ({code})", response.status));
     }
-    let AwsSessionKeys { key_id, secret, session } = AwsSessionKeys::of_web_identity(&xml)?;
+    let AwsSessionKeys { key_id, secret, session } = AwsSessionKeys::from_web_identity(&xml)?;
     Ok(Credentials { key_id, secret: secret.expose().clone(), session: session.expose().clone() })
 }
 
@@ -88,7 +89,7 @@ pub(super) fn container_url(
 }
 
 /// Fetches credentials from a container endpoint.
-pub(super) async fn of_container(
+pub(super) async fn from_container(
     environment: &Environment,
     url: &str,
 ) -> Result<Credentials, String> {
@@ -101,11 +102,13 @@ pub(super) async fn of_container(
     let has_path = url.matches('/').count() > 2 && !url.ends_with('/');
     let client = client(url)?;
     let request = client.get(if has_path { "" } else { "/" }).headers(headers);
-    credentials(&successful(send(request, TIMEOUT).await?)?)
+    parse_credentials(&require_ok(send(request, TIMEOUT).await?)?)
 }
 
 /// Fetches the instance profile's credentials by IMDSv2, falling back to IMDSv1.
-pub(super) async fn of_instance(environment: &Environment) -> Result<Credentials, String> {
+pub(super) async fn from_instance_metadata(
+    environment: &Environment,
+) -> Result<Credentials, String> {
     let client = client(metadata_url(
         environment.variable("AWS_EC2_METADATA_SERVICE_ENDPOINT"),
         environment.variable("AWS_EC2_METADATA_SERVICE_ENDPOINT_MODE"),
@@ -117,21 +120,21 @@ pub(super) async fn of_instance(environment: &Environment) -> Result<Credentials
     let session = send(client.put("/latest/api/token").headers(ttl), limit).await;
     // With a hop limit of 1, a container gets no response to the token request, but IMDSv1 still
     // works.
-    let headers = match session.and_then(successful) {
+    let headers = match session.and_then(require_ok) {
         Ok(token) => {
             header("x-aws-ec2-metadata-token", String::from_utf8_lossy(&token.body).trim())
         }
         Err(error) if is_true(environment, "AWS_EC2_METADATA_V1_DISABLED") => return Err(error),
         Err(_) => Vec::new(),
     };
-    let roles = send(client.get(ROLES).headers(headers.clone()), limit).await?;
+    let roles = send(client.get(ROLES_PATH).headers(headers.clone()), limit).await?;
     if roles.status == 404 {
         return Err("the instance has no IAM role".to_owned());
     }
-    let roles = String::from_utf8_lossy(&successful(roles)?.body).into_owned();
+    let roles = String::from_utf8_lossy(&require_ok(roles)?.body).into_owned();
     let role = roles.split_whitespace().next().ok_or("the instance has no IAM role")?;
-    let request = client.get(&format!("{ROLES}{role}")).headers(headers);
-    credentials(&successful(send(request, limit).await?)?)
+    let request = client.get(&format!("{ROLES_PATH}{role}")).headers(headers);
+    parse_credentials(&require_ok(send(request, limit).await?)?)
 }
 
 fn metadata_url<'u>(endpoint: Option<&'u str>, mode: Option<&str>) -> &'u str {
@@ -141,7 +144,7 @@ fn metadata_url<'u>(endpoint: Option<&'u str>, mode: Option<&str>) -> &'u str {
 
 /// Creates a client that bypasses any proxy, since these endpoints are local to the host.
 fn client(url: &str) -> Result<Client, String> {
-    ClientOptions::elsewhere(url).and_then(Client::new).map_err(|error| error.to_string())
+    ClientOptions::external(url).and_then(Client::new).map_err(|error| error.to_string())
 }
 
 fn header(name: &str, value: &str) -> Vec<(String, String)> {
@@ -162,7 +165,7 @@ async fn send(request: Request<'_>, limit: Duration) -> Result<Response, String>
     }
 }
 
-fn successful(response: Response) -> Result<Response, String> {
+fn require_ok(response: Response) -> Result<Response, String> {
     match response.status {
         200 => Ok(response),
         status => Err(format!("the endpoint responded with status {status}")),
@@ -170,7 +173,7 @@ fn successful(response: Response) -> Result<Response, String> {
 }
 
 /// Parses the JSON credentials returned by a container endpoint or the metadata service.
-fn credentials(response: &Response) -> Result<Credentials, String> {
+fn parse_credentials(response: &Response) -> Result<Credentials, String> {
     let json: Value = serde_json::from_slice(&response.body).unwrap_or_default();
     let field = |name: &str| json[name].as_str().filter(|text| !text.is_empty()).map(str::to_owned);
     match (field("AccessKeyId"), field("SecretAccessKey")) {

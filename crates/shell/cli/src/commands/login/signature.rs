@@ -12,7 +12,7 @@ pub(super) struct Credentials {
 }
 
 /// A form-encoded `POST` request to sign.
-pub(super) struct Form<'f> {
+pub(super) struct FormRequest<'f> {
     pub(super) host: &'f str,
     pub(super) path: &'f str,
     pub(super) region: &'f str,
@@ -23,12 +23,16 @@ pub(super) struct Form<'f> {
 }
 
 /// Returns the request's headers, including the signature. `time` has the form `20150830T123600Z`.
-pub(super) fn signed(form: &Form<'_>, by: &Credentials, time: &str) -> Vec<(String, String)> {
+pub(super) fn signed_headers(
+    form: &FormRequest<'_>,
+    credentials: &Credentials,
+    time: &str,
+) -> Vec<(String, String)> {
     let mut headers = form.headers.clone();
     headers.push(("host".to_owned(), form.host.to_owned()));
     headers.push(("x-amz-date".to_owned(), time.to_owned()));
-    if !by.session.is_empty() {
-        headers.push(("x-amz-security-token".to_owned(), by.session.clone()));
+    if !credentials.session.is_empty() {
+        headers.push(("x-amz-security-token".to_owned(), credentials.session.clone()));
     }
     headers.sort();
     let names: Vec<&str> = headers.iter().map(|(name, _)| name.as_str()).collect();
@@ -44,14 +48,14 @@ pub(super) fn signed(form: &Form<'_>, by: &Credentials, time: &str) -> Vec<(Stri
     let scope = format!("{day}/{}/{}/aws4_request", form.region, form.service);
     let text =
         format!("AWS4-HMAC-SHA256\n{time}\n{scope}\n{}", hex::encode(Sha256::digest(canonical)));
-    let first = format!("AWS4{}", by.secret).into_bytes();
+    let initial_key = format!("AWS4{}", credentials.secret).into_bytes();
     let key = [day, form.region, form.service, "aws4_request"]
         .into_iter()
-        .fold(first, |key, part| hmac(&key, part.as_bytes()).to_vec());
+        .fold(initial_key, |key, part| hmac(&key, part.as_bytes()).to_vec());
     let signature = hex::encode(hmac(&key, text.as_bytes()));
     let authorization = format!(
         "AWS4-HMAC-SHA256 Credential={}/{scope}, SignedHeaders={names}, Signature={signature}",
-        by.key_id
+        credentials.key_id
     );
     headers.push(("authorization".to_owned(), authorization));
     headers
@@ -59,12 +63,12 @@ pub(super) fn signed(form: &Form<'_>, by: &Credentials, time: &str) -> Vec<(Stri
 
 #[cfg(test)]
 mod tests {
-    use super::{Credentials, Form, signed};
+    use super::{Credentials, FormRequest, signed_headers};
 
     /// The `post-x-www-form-urlencoded` case of AWS's published test suite.
     #[test]
     fn signature_matches_aws_test_vector() {
-        let form = Form {
+        let form = FormRequest {
             host: "example.amazonaws.com",
             path: "/",
             region: "us-east-1",
@@ -75,12 +79,12 @@ mod tests {
                 "application/x-www-form-urlencoded".to_owned(),
             )],
         };
-        let by = Credentials {
+        let credentials = Credentials {
             key_id: "AKIDEXAMPLE".to_owned(),
             secret: "wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY".to_owned(),
             session: String::new(),
         };
-        let headers = signed(&form, &by, "20150830T123600Z");
+        let headers = signed_headers(&form, &credentials, "20150830T123600Z");
         let signature = "ff11897932ad3f4e8b18135d722051e5ac45fc38421b1da7b9d196a0fe09473a";
         assert!(headers.last().unwrap().1.ends_with(signature), "{:?}", headers.last());
     }

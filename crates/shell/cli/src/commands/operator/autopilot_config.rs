@@ -3,10 +3,10 @@
 use model::AutopilotConfig;
 use syntax::strconv::quote;
 
-pub(super) const PATH: &str = "/v1/operator/autopilot/configuration";
+pub(super) const CONFIG_PATH: &str = "/v1/operator/autopilot/configuration";
 
 /// Formats the configuration, one line per setting.
-pub(super) fn lines(config: &AutopilotConfig) -> [String; 8] {
+pub(super) fn config_lines(config: &AutopilotConfig) -> [String; 8] {
     [
         format!("CleanupDeadServers = {}", config.cleanup_dead_servers),
         format!("LastContactThreshold = {}", config.last_contact_threshold),

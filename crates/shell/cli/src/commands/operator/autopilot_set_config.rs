@@ -4,13 +4,13 @@ use model::AutopilotConfig;
 use serde_json::to_value;
 use syntax::duration::GoDuration;
 
-use crate::client::flags::{ClientFlags, Groups};
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
-use crate::help::Page;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Call, Verb};
+use crate::help::HelpPage;
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, Subcommand};
 
-use super::autopilot_config::PATH;
+use super::autopilot_config::CONFIG_PATH;
 
 /// Settings left as `None` keep their current values.
 #[derive(Default)]
@@ -26,8 +26,8 @@ pub(crate) struct AutopilotSetConfig {
     upgrade_version_tag: Option<String>,
 }
 
-impl Verb for AutopilotSetConfig {
-    const PAGE: Page = Page {
+impl Subcommand for AutopilotSetConfig {
+    const PAGE: HelpPage = HelpPage {
         path: "operator autopilot set-config",
         synopsis: "Update the Autopilot configuration",
         usage: &["[options]"],
@@ -39,7 +39,7 @@ impl Verb for AutopilotSetConfig {
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CS);
+        self.http.bind(set, FlagGroups::SERVER);
         let cleanup = "Automatically remove failed servers when a new server joins.";
         set.optional_switch(&mut self.cleanup_dead_servers, "cleanup-dead-servers", cleanup);
         let trailing =
@@ -65,19 +65,22 @@ impl Verb for AutopilotSetConfig {
         set.optional(&mut self.upgrade_version_tag, "upgrade-version-tag", "string", version);
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
-        let client = call.try_client(&self.http).doing("Error initializing client")?;
-        let config: AutopilotConfig =
-            client.get(PATH).fetch().await.doing("Error querying Autopilot configuration")?;
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
+        let client = call.try_client(&self.http).context("Error initializing client")?;
+        let config: AutopilotConfig = client
+            .get(CONFIG_PATH)
+            .fetch()
+            .await
+            .context("Error querying Autopilot configuration")?;
         let index = config.modify_index.to_string();
-        let changed = to_value(self.merged(config)).doing("Error setting configuration")?;
+        let changed = to_value(self.merged(config)).context("Error setting configuration")?;
         let written: bool = client
-            .put(PATH)
+            .put(CONFIG_PATH)
             .query("cas", index)
             .json(&changed)
             .fetch()
             .await
-            .doing("Error setting Autopilot configuration")?;
+            .context("Error setting Autopilot configuration")?;
         Ok(match written {
             true => Report::text("Configuration updated!"),
             false => {
@@ -89,28 +92,28 @@ impl Verb for AutopilotSetConfig {
 }
 
 impl AutopilotSetConfig {
-    fn merged(self, now: AutopilotConfig) -> AutopilotConfig {
+    fn merged(self, current: AutopilotConfig) -> AutopilotConfig {
         AutopilotConfig {
-            cleanup_dead_servers: self.cleanup_dead_servers.unwrap_or(now.cleanup_dead_servers),
+            cleanup_dead_servers: self.cleanup_dead_servers.unwrap_or(current.cleanup_dead_servers),
             last_contact_threshold: self
                 .last_contact_threshold
-                .unwrap_or(now.last_contact_threshold),
-            max_trailing_logs: self.max_trailing_logs.unwrap_or(now.max_trailing_logs),
-            min_quorum: self.min_quorum.unwrap_or(now.min_quorum),
+                .unwrap_or(current.last_contact_threshold),
+            max_trailing_logs: self.max_trailing_logs.unwrap_or(current.max_trailing_logs),
+            min_quorum: self.min_quorum.unwrap_or(current.min_quorum),
             server_stabilization_time: self
                 .server_stabilization_time
-                .unwrap_or(now.server_stabilization_time),
+                .unwrap_or(current.server_stabilization_time),
             redundancy_zone_tag: self
                 .redundancy_zone_tag
-                .map_or(now.redundancy_zone_tag, Into::into),
+                .map_or(current.redundancy_zone_tag, Into::into),
             disable_upgrade_migration: self
                 .disable_upgrade_migration
-                .unwrap_or(now.disable_upgrade_migration),
+                .unwrap_or(current.disable_upgrade_migration),
             upgrade_version_tag: self
                 .upgrade_version_tag
-                .map_or(now.upgrade_version_tag, Into::into),
-            create_index: now.create_index,
-            modify_index: now.modify_index,
+                .map_or(current.upgrade_version_tag, Into::into),
+            create_index: current.create_index,
+            modify_index: current.modify_index,
         }
     }
 }

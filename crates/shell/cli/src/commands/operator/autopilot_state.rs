@@ -7,13 +7,13 @@ use serde::Deserialize;
 use serde_json::Value;
 use syntax::strconv::quote;
 
-use crate::client::flags::{ClientFlags, Groups};
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
-use crate::help::Page;
+use crate::help::HelpPage;
 use crate::output::go_json::Layout;
 use crate::output::terminal;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Call, Verb};
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, Subcommand};
 
 pub(crate) struct AutopilotState {
     http: ClientFlags,
@@ -59,8 +59,8 @@ struct Server {
     meta: Option<BTreeMap<String, String>>,
 }
 
-impl Verb for AutopilotState {
-    const PAGE: Page = Page {
+impl Subcommand for AutopilotState {
+    const PAGE: HelpPage = HelpPage {
         path: "operator autopilot state",
         synopsis: "Show server health and failure tolerance",
         usage: &["[options]"],
@@ -71,22 +71,22 @@ impl Verb for AutopilotState {
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CS);
+        self.http.bind(set, FlagGroups::SERVER);
         set.string(&mut self.format, "format", "Output format: pretty (default) or json.");
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
-        let client = call.try_client(&self.http).doing("Error initializing client")?;
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
+        let client = call.try_client(&self.http).context("Error initializing client")?;
         let state: Value = client
             .get("/v1/operator/autopilot/state")
             .fetch()
             .await
-            .doing("Error querying Autopilot state")?;
+            .context("Error querying Autopilot state")?;
         match self.format.as_str() {
             "json" => Ok(Report::json(&state, Layout::Indented("    "))),
             "pretty" => {
                 let state: State =
-                    serde_json::from_value(state).doing("Error querying Autopilot state")?;
+                    serde_json::from_value(state).context("Error querying Autopilot state")?;
                 Ok(Report::text(state.text()))
             }
             other => Err(Failure::new(format!("Unknown format: {other}"))),
@@ -145,8 +145,8 @@ impl Server {
             text.push_str("      Read Replica:    true\n");
         }
         let meta = self.meta.iter().flatten();
-        for (place, (name, value)) in meta.enumerate() {
-            if place == 0 {
+        for (position, (name, value)) in meta.enumerate() {
+            if position == 0 {
                 text.push_str("      Meta\n");
             }
             let _ = writeln!(text, "         {}: {}", quote(name), quote(value));

@@ -2,12 +2,12 @@
 
 use serde::Deserialize;
 
-use crate::client::flags::{ClientFlags, Groups};
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
-use crate::help::Page;
+use crate::help::HelpPage;
 use crate::output::columns;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Call, Verb};
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, Subcommand};
 
 #[derive(Default)]
 pub(crate) struct RaftListPeers {
@@ -40,8 +40,8 @@ struct Server {
     last_index: u64,
 }
 
-impl Verb for RaftListPeers {
-    const PAGE: Page = Page {
+impl Subcommand for RaftListPeers {
+    const PAGE: HelpPage = HelpPage {
         path: "operator raft list-peers",
         synopsis: "List the Raft peers",
         usage: &["[options]"],
@@ -52,22 +52,23 @@ impl Verb for RaftListPeers {
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CS);
+        self.http.bind(set, FlagGroups::SERVER);
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
-        let client = call.try_client(&self.http).doing("Error initializing client")?;
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
+        let client = call.try_client(&self.http).context("Error initializing client")?;
         let configuration: Configuration = client
             .get("/v1/operator/raft/configuration")
             .fetch()
             .await
-            .doing("Error getting peers: Failed to retrieve raft configuration")?;
+            .context("Error getting peers: Failed to retrieve raft configuration")?;
         Ok(Report::text(table(&configuration.servers)))
     }
 }
 
 fn table(servers: &[Server]) -> String {
-    let newest = servers.iter().find(|server| server.leader).map_or(0, |leader| leader.last_index);
+    let leader_index =
+        servers.iter().find(|server| server.leader).map_or(0, |leader| leader.last_index);
     let heading = [
         "Node",
         "ID",
@@ -82,7 +83,7 @@ fn table(servers: &[Server]) -> String {
     let rows = servers.iter().map(|server| {
         let protocol =
             if server.protocol_version.is_empty() { "<=1" } else { &server.protocol_version };
-        let behind = match newest.saturating_sub(server.last_index) {
+        let lag = match leader_index.saturating_sub(server.last_index) {
             _ if server.leader => "-".to_owned(),
             1 => "1 commit".to_owned(),
             commits => format!("{commits} commits"),
@@ -95,7 +96,7 @@ fn table(servers: &[Server]) -> String {
             server.voter.to_string(),
             protocol.to_owned(),
             server.last_index.to_string(),
-            behind,
+            lag,
         ]
     });
     columns::table(std::iter::once(heading).chain(rows))
@@ -120,8 +121,9 @@ mod tests {
     #[test]
     fn shows_follower_lag_in_commits() {
         let text = table(&[server("1", true, 9), server("2", false, 8), server("3", false, 9)]);
-        let ends: Vec<&str> = text.lines().map(|line| line.rsplit("  ").next().unwrap()).collect();
-        assert_eq!(ends, ["Trails Leader By", "-", "1 commit", "0 commits"]);
+        let last_cells: Vec<&str> =
+            text.lines().map(|line| line.rsplit("  ").next().unwrap()).collect();
+        assert_eq!(last_cells, ["Trails Leader By", "-", "1 commit", "0 commits"]);
         assert!(text.contains("<=1"));
     }
 }

@@ -2,11 +2,11 @@
 
 use syntax::strconv::quote;
 
-use crate::client::flags::{ClientFlags, Groups};
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
-use crate::help::Page;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Call, Verb};
+use crate::help::HelpPage;
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, Subcommand};
 
 #[derive(Default)]
 pub(crate) struct RaftRemovePeer {
@@ -15,8 +15,8 @@ pub(crate) struct RaftRemovePeer {
     id: String,
 }
 
-impl Verb for RaftRemovePeer {
-    const PAGE: Page = Page {
+impl Subcommand for RaftRemovePeer {
+    const PAGE: HelpPage = HelpPage {
         path: "operator raft remove-peer",
         synopsis: "Remove a server from the Raft configuration",
         usage: &["-id ID | -address IP:PORT"],
@@ -27,7 +27,7 @@ impl Verb for RaftRemovePeer {
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CS);
+        self.http.bind(set, FlagGroups::SERVER);
         set.string(
             &mut self.address,
             "address",
@@ -36,17 +36,17 @@ impl Verb for RaftRemovePeer {
         set.string(&mut self.id, "id", "Raft ID of the server to remove.");
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
-        let client = call.try_client(&self.http).doing("Error initializing client")?;
-        let failed = |text: &str| Err(Failure::new(format!("Error removing peer: {text}")));
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
+        let client = call.try_client(&self.http).context("Error initializing client")?;
+        let invalid = |text: &str| Err(Failure::new(format!("Error removing peer: {text}")));
         let (name, value) = match (self.address.as_str(), self.id.as_str()) {
-            ("", "") => return failed("an address or id is required for the peer to remove"),
+            ("", "") => return invalid("an address or id is required for the peer to remove"),
             (address, "") => ("address", address),
             ("", id) => ("id", id),
-            _ => return failed("cannot give both an address and id"),
+            _ => return invalid("cannot give both an address and id"),
         };
         let request = client.delete("/v1/operator/raft/peer").query(name, value);
-        request.send_ok().await.doing("Error removing peer")?;
+        request.send_ok().await.context("Error removing peer")?;
         Ok(Report::text(format!("Removed peer with {name} {}", quote(value))))
     }
 }

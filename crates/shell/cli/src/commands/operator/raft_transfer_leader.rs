@@ -1,10 +1,10 @@
 //! `consul operator raft transfer-leader`.
 
-use crate::client::flags::{ClientFlags, Groups};
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
-use crate::help::Page;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Call, Verb};
+use crate::help::HelpPage;
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, Subcommand};
 
 #[derive(Default)]
 pub(crate) struct RaftTransferLeader {
@@ -12,8 +12,8 @@ pub(crate) struct RaftTransferLeader {
     id: String,
 }
 
-impl Verb for RaftTransferLeader {
-    const PAGE: Page = Page {
+impl Subcommand for RaftTransferLeader {
+    const PAGE: HelpPage = HelpPage {
         path: "operator raft transfer-leader",
         synopsis: "Transfer Raft leadership to another server",
         usage: &["[options]"],
@@ -24,7 +24,7 @@ impl Verb for RaftTransferLeader {
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CS);
+        self.http.bind(set, FlagGroups::SERVER);
         set.string(
             &mut self.id,
             "id",
@@ -32,12 +32,12 @@ impl Verb for RaftTransferLeader {
         );
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
-        let client = call.try_client(&self.http).doing("Error initializing client")?;
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
+        let client = call.try_client(&self.http).context("Error initializing client")?;
         let request = client.post("/v1/operator/raft/transfer-leader").query_opt("id", &self.id);
         request.send_ok().await.map_err(|error| {
-            let doing = "Error transfering leadership: Failed to transfer leadership";
-            Failure::new(format!("{doing} {error}"))
+            let context = "Error transfering leadership: Failed to transfer leadership";
+            Failure::new(format!("{context} {error}"))
         })?;
         Ok(Report::text("Success"))
     }

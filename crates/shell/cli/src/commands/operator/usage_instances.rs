@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 
-use crate::client::flags::{ClientFlags, Groups};
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
-use crate::help::Page;
+use crate::help::HelpPage;
 use crate::output::columns::tab_table;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Arguments, Call, Verb};
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 
 #[derive(Default)]
 pub(crate) struct UsageInstances {
@@ -21,7 +21,7 @@ pub(crate) struct UsageInstances {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Answer {
+struct UsageResponse {
     usage: BTreeMap<String, Usage>,
 }
 
@@ -39,38 +39,39 @@ struct Usage {
     billable_service_instances: u64,
 }
 
-impl Verb for UsageInstances {
-    const PAGE: Page = Page {
+impl Subcommand for UsageInstances {
+    const PAGE: HelpPage = HelpPage {
         path: "operator usage instances",
         synopsis: "Count nodes, services and service instances",
         usage: &["[options]"],
         about: &["Show the number of nodes, services and service instances. Billable instances \
              exclude service mesh proxies, gateways and the servers themselves."],
     };
-    const ARGUMENTS: Arguments = Arguments::Refused;
+    const ARGUMENTS: PositionalArgs = PositionalArgs::Rejected;
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CS);
+        self.http.bind(set, FlagGroups::SERVER);
         set.switch(&mut self.billable, "billable", "Show only billable service instances.");
         set.switch(&mut self.connect, "connect", "Show only service mesh instances.");
         let all = "Include all datacenters, not just the agent's.";
         set.switch(&mut self.all_datacenters, "all-datacenters", all);
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         if self.billable && self.connect {
             return Err(Failure::new("Cannot specify both -billable and -connect flags"));
         }
         let client = call.client(&self.http)?;
         let request = client.get("/v1/operator/usage");
         let request = if self.all_datacenters { request.query("global", "") } else { request };
-        let Answer { usage } = request.fetch().await.doing("Error fetching usage information")?;
+        let UsageResponse { usage } =
+            request.fetch().await.context("Error fetching usage information")?;
         let mut parts = Vec::new();
         if !self.connect {
-            let total: u64 = usage.values().map(|one| one.billable_service_instances).sum();
+            let total: u64 = usage.values().map(|counts| counts.billable_service_instances).sum();
             parts.push(format!("Billable Service Instances Total: {total}"));
-            parts.extend(usage.iter().map(|(datacenter, one)| {
-                let count = one.billable_service_instances;
+            parts.extend(usage.iter().map(|(datacenter, counts)| {
+                let count = counts.billable_service_instances;
                 format!("{datacenter} Billable Service Instances: {count}")
             }));
             parts.push("\nBillable Services".to_owned());
@@ -80,7 +81,7 @@ impl Verb for UsageInstances {
         }
         if !self.billable {
             parts.push("Connect Services".to_owned());
-            parts.push(of_mesh(&usage, self.all_datacenters));
+            parts.push(mesh_table(&usage, self.all_datacenters));
         }
         Ok(Report::blocks(parts))
     }
@@ -97,15 +98,15 @@ fn row<const N: usize>(cells: [&dyn std::fmt::Display; N]) -> Vec<String> {
     cells.iter().map(ToString::to_string).collect()
 }
 
-fn billable(usage: &BTreeMap<String, Usage>, with_names: bool) -> String {
+fn billable(usage: &BTreeMap<String, Usage>, show_datacenters: bool) -> String {
     let mut rows = vec![row([&"Datacenter", &"Services", &"Service instances"])];
     let (mut services, mut instances) = (0, 0);
-    for (datacenter, one) in usage {
-        rows.push(row([datacenter, &one.services, &one.billable_service_instances]));
-        services += one.services;
-        instances += one.billable_service_instances;
+    for (datacenter, counts) in usage {
+        rows.push(row([datacenter, &counts.services, &counts.billable_service_instances]));
+        services += counts.services;
+        instances += counts.billable_service_instances;
     }
-    if with_names {
+    if show_datacenters {
         rows.push(Vec::new());
         rows.push(row([&"Total", &services, &instances]));
     } else {
@@ -114,16 +115,16 @@ fn billable(usage: &BTreeMap<String, Usage>, with_names: bool) -> String {
     table(rows)
 }
 
-fn of_mesh(usage: &BTreeMap<String, Usage>, with_names: bool) -> String {
+fn mesh_table(usage: &BTreeMap<String, Usage>, show_datacenters: bool) -> String {
     let mut rows = vec![row([&"Datacenter", &"Type", &"Service instances"])];
     let mut total = 0;
-    for (datacenter, one) in usage {
-        for (kind, count) in &one.connect_service_instances {
+    for (datacenter, counts) in usage {
+        for (kind, count) in &counts.connect_service_instances {
             rows.push(row([datacenter, kind, count]));
             total += count;
         }
     }
-    if with_names {
+    if show_datacenters {
         rows.push(Vec::new());
         rows.push(row([&"Total", &"", &total]));
     } else {
@@ -134,8 +135,8 @@ fn of_mesh(usage: &BTreeMap<String, Usage>, with_names: bool) -> String {
 
 fn nodes(usage: &BTreeMap<String, Usage>) -> String {
     let mut rows = vec![row([&"Datacenter", &"Count"])];
-    rows.extend(usage.iter().map(|(datacenter, one)| row([datacenter, &one.nodes])));
+    rows.extend(usage.iter().map(|(datacenter, counts)| row([datacenter, &counts.nodes])));
     rows.push(Vec::new());
-    rows.push(row([&"Total", &usage.values().map(|one| one.nodes).sum::<u64>()]));
+    rows.push(row([&"Total", &usage.values().map(|counts| counts.nodes).sum::<u64>()]));
     table(rows)
 }

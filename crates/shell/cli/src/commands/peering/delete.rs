@@ -1,11 +1,11 @@
 //! `consul peering delete`.
 
 use super::{find, required};
-use crate::client::flags::{ClientFlags, Groups};
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
-use crate::help::Page;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Call, Verb};
+use crate::help::HelpPage;
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, Subcommand};
 
 #[derive(Default)]
 pub(crate) struct Delete {
@@ -13,8 +13,8 @@ pub(crate) struct Delete {
     name: String,
 }
 
-impl Verb for Delete {
-    const PAGE: Page = Page {
+impl Subcommand for Delete {
+    const PAGE: HelpPage = HelpPage {
         path: "peering delete",
         synopsis: "Delete a peering and its imported data",
         usage: &["[options] -name <peer name>"],
@@ -27,28 +27,28 @@ impl Verb for Delete {
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CP);
-        set.string(&mut self.name, "name", super::NAME);
+        self.http.bind(set, FlagGroups::CLIENT_PARTITION);
+        set.string(&mut self.name, "name", super::NAME_HELP);
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let name = required(&self.name, "name")?;
         let client = call.client(&self.http)?;
         // Deletion succeeds for any name, so look the peering up first to catch typos. Lookup
         // errors are ignored: a token may be allowed to delete but not to read.
-        let known = !matches!(find(&client, name).await, Ok(None));
+        let may_exist = !matches!(find(&client, name).await, Ok(None));
         client
             .delete(&format!("/v1/peering/{name}"))
             .send_ok()
             .await
-            .doing(&format!("Error deleting peering for {name}"))?;
+            .context(&format!("Error deleting peering for {name}"))?;
         let report = Report::text(format!(
             "Successfully submitted peering connection, {name}, for deletion"
         ));
-        Ok(if known {
+        Ok(if may_exist {
             report
         } else {
-            report.remark(format!("There was no peering with name {name}; nothing changed."))
+            report.notice(format!("There was no peering with name {name}; nothing changed."))
         })
     }
 }

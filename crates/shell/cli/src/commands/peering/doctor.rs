@@ -4,13 +4,13 @@ use model::peering::{Diagnosis, Step, Verdict};
 
 use super::{Format, format};
 use crate::client::ClientError;
-use crate::client::flags::{ClientFlags, Groups};
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
-use crate::help::Page;
+use crate::help::HelpPage;
 use crate::output::go_json::Layout;
 use crate::output::terminal;
 use crate::report::{Failure, Report};
-use crate::verb::{Call, Verb};
+use crate::subcommand::{Invocation, Subcommand};
 
 #[derive(Default)]
 pub(crate) struct Doctor {
@@ -20,10 +20,10 @@ pub(crate) struct Doctor {
 }
 
 /// Exit code if the diagnosis could not be run.
-const BLIND: u8 = 2;
+const EXIT_UNDIAGNOSED: u8 = 2;
 
-impl Verb for Doctor {
-    const PAGE: Page = Page {
+impl Subcommand for Doctor {
+    const PAGE: HelpPage = HelpPage {
         path: "peering doctor",
         synopsis: "Diagnose peering problems and suggest fixes",
         usage: &["[options]"],
@@ -38,55 +38,59 @@ impl Verb for Doctor {
              the diagnosis could not be run.",
         ],
     };
-    const FLAG_ERROR_EXIT: u8 = BLIND;
+    const FLAG_ERROR_EXIT: u8 = EXIT_UNDIAGNOSED;
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CP);
+        self.http.bind(set, FlagGroups::CLIENT_PARTITION);
         set.string(&mut self.name, "name", "Diagnose only this peering. Default: all peerings.");
-        set.string(&mut self.format, "format", super::FORMAT);
+        set.string(&mut self.format, "format", super::FORMAT_HELP);
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
-        let format = format(&self.format).map_err(|failure| failure.exit(BLIND))?;
-        let client = call.client(&self.http).map_err(|failure| failure.exit(BLIND))?;
-        let blind = |error: ClientError| {
-            Failure::new(format!("Error diagnosing peerings: {error}")).exit(BLIND)
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
+        let format = format(&self.format).map_err(|failure| failure.exit(EXIT_UNDIAGNOSED))?;
+        let client = call.client(&self.http).map_err(|failure| failure.exit(EXIT_UNDIAGNOSED))?;
+        let diagnosis_error = |error: ClientError| {
+            Failure::new(format!("Error diagnosing peerings: {error}")).exit(EXIT_UNDIAGNOSED)
         };
         let request = client.get(&format!("/v1/peering/doctor/{}", self.name));
-        let answer = request.send_ok().await.map_err(blind)?;
-        let is_one = !self.name.is_empty();
-        let found: Vec<Diagnosis> = match is_one {
-            true => vec![answer.json().map_err(blind)?],
-            false => answer.json().map_err(blind)?,
+        let response = request.send_ok().await.map_err(diagnosis_error)?;
+        let is_single = !self.name.is_empty();
+        let diagnoses: Vec<Diagnosis> = match is_single {
+            true => vec![response.json().map_err(diagnosis_error)?],
+            false => response.json().map_err(diagnosis_error)?,
         };
         let report = match format {
-            Format::Json => Report::json(&answer.value().map_err(blind)?, Layout::Compact),
-            Format::Pretty if found.is_empty() => Report::text("There are no peering connections."),
-            Format::Pretty => Report::text(told(&found, is_one)),
+            Format::Json => {
+                Report::json(&response.value().map_err(diagnosis_error)?, Layout::Compact)
+            }
+            Format::Pretty if diagnoses.is_empty() => {
+                Report::text("There are no peering connections.")
+            }
+            Format::Pretty => Report::text(format_diagnoses(&diagnoses, is_single)),
         };
-        let is_healthy = found.iter().all(|one| one.verdict.is_healthy());
+        let is_healthy = diagnoses.iter().all(|diagnosis| diagnosis.verdict.is_healthy());
         Ok(report.exit(u8::from(!is_healthy)))
     }
 }
 
-/// Formats one line per peering, followed by details and steps if it is unhealthy or `in_full` is
+/// Formats one line per peering, followed by details and steps if it is unhealthy or `verbose` is
 /// set.
-fn told(found: &[Diagnosis], in_full: bool) -> String {
+fn format_diagnoses(diagnoses: &[Diagnosis], verbose: bool) -> String {
     let mut text = String::new();
-    for one in found {
-        let Diagnosis { name, verdict, summary, .. } = one;
+    for diagnosis in diagnoses {
+        let Diagnosis { name, verdict, summary, .. } = diagnosis;
         let gap = if *verdict == Verdict::Impaired { " " } else { "  " };
         text += &terminal::cell(&format!("{name}  {verdict}{gap}{summary}"));
         text.push('\n');
-        if verdict.is_healthy() && !in_full {
+        if verdict.is_healthy() && !verbose {
             continue;
         }
-        let paragraphs = [one.details.clone(), steps(&one.steps)];
+        let paragraphs = [diagnosis.details.clone(), steps(&diagnosis.steps)];
         for lines in paragraphs.iter().filter(|lines| !lines.is_empty()) {
             text.push('\n');
             lines.iter().for_each(|line| text += &format!("  {}\n", terminal::cell(line)));
         }
-        if found.len() > 1 {
+        if diagnoses.len() > 1 {
             text.push('\n');
         }
     }
@@ -99,18 +103,18 @@ fn steps(steps: &[Step]) -> Vec<String> {
     let width = |cells: &mut dyn Iterator<Item = &String>| {
         cells.map(|cell| cell.chars().count()).max().unwrap_or(0)
     };
-    let place = width(&mut steps.iter().map(|step| &step.place));
+    let location_width = width(&mut steps.iter().map(|step| &step.place));
     let command = |step: &Step| match step.place.as_str() {
         "" => step.command.clone(),
-        at => format!("{at:<place$}   {}", step.command),
+        location => format!("{location:<location_width$}   {}", step.command),
     };
     let commands: Vec<String> = steps.iter().map(command).collect();
     let purpose = width(&mut steps.iter().map(|step| &step.purpose));
     let gap = if purpose == 0 { "" } else { "   " };
     let line = |(step, command): (&Step, &String)| {
-        let Step { purpose: words, remark, .. } = step;
+        let Step { purpose: purpose_text, remark, .. } = step;
         let width = width(&mut commands.iter());
-        format!("{words:<purpose$}{gap}{command:<width$}   {remark}").trim_end().to_owned()
+        format!("{purpose_text:<purpose$}{gap}{command:<width$}   {remark}").trim_end().to_owned()
     };
     steps.iter().zip(&commands).map(line).collect()
 }
@@ -119,7 +123,7 @@ fn steps(steps: &[Step]) -> Vec<String> {
 mod tests {
     use serde_json::json;
 
-    use super::told;
+    use super::format_diagnoses;
 
     #[test]
     fn prints_verdict_first_and_aligns_commands() {
@@ -138,8 +142,11 @@ mod tests {
         ]);
         let all: Vec<model::peering::Diagnosis> = serde_json::from_value(all).unwrap();
         let steps = "  To end it:   consul x\n               here   consul longer   why";
-        let sick = format!("b  CONNECTED, BUT so it is\n\n  one\n  two\n\n{steps}");
-        assert_eq!(told(&all, false), format!("a  OK  so it is\n{sick}"));
-        assert_eq!(told(&all[..1], true), format!("a  OK  so it is\n\n  all of it\n\n{steps}"));
+        let impaired = format!("b  CONNECTED, BUT so it is\n\n  one\n  two\n\n{steps}");
+        assert_eq!(format_diagnoses(&all, false), format!("a  OK  so it is\n{impaired}"));
+        assert_eq!(
+            format_diagnoses(&all[..1], true),
+            format!("a  OK  so it is\n\n  all of it\n\n{steps}")
+        );
     }
 }

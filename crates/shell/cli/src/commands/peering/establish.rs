@@ -9,11 +9,11 @@ use serde_json::json;
 use super::required;
 use super::token_source::TokenSource;
 use crate::client::Client;
-use crate::client::flags::{ClientFlags, Groups};
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
-use crate::help::Page;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Arguments, Call, Verb};
+use crate::help::HelpPage;
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 
 #[derive(Default)]
 pub(crate) struct Establish {
@@ -24,33 +24,33 @@ pub(crate) struct Establish {
 }
 
 /// Maximum time to wait for the first peering stream.
-const PATIENCE: Duration = Duration::from_secs(1);
+const STREAM_TIMEOUT: Duration = Duration::from_secs(1);
 /// Interval between polls of the peering's state.
-const PAUSE: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Waits until the peering leaves `ESTABLISHING`, so that a subsequent `list` shows the stream.
 /// Errors are ignored here; reading the peering reports them.
 async fn wait_for_stream(client: &Client, name: &str, partition: &str) {
     let path = super::path(name);
-    let standing = async {
+    let poll = async {
         loop {
-            let answer = client.get(&path).instead("partition", partition).find().await;
-            let state = match &answer {
-                Ok(Some(answer)) => answer.header(headers::STATE),
+            let response = client.get(&path).override_query("partition", partition).find().await;
+            let state = match &response {
+                Ok(Some(response)) => response.header(headers::STATE),
                 Ok(None) | Err(_) => None,
             };
             if state != Some(PeeringState::Establishing.as_str()) {
                 return;
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
     // A slow stream is not a failure: the peering has been established.
-    let _ = tokio::time::timeout(PATIENCE, standing).await;
+    let _ = tokio::time::timeout(STREAM_TIMEOUT, poll).await;
 }
 
-impl Verb for Establish {
-    const PAGE: Page = Page {
+impl Subcommand for Establish {
+    const PAGE: HelpPage = HelpPage {
         path: "peering establish",
         synopsis: "Establish a peering from a peering token",
         usage: &["[options] -name <peer name> -peering-token <token>"],
@@ -64,11 +64,11 @@ impl Verb for Establish {
         ],
     };
 
-    const ARGUMENTS: Arguments = Arguments::Taken;
+    const ARGUMENTS: PositionalArgs = PositionalArgs::Accepted;
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CP);
-        set.string(&mut self.name, "name", super::NAME);
+        self.http.bind(set, FlagGroups::CLIENT_PARTITION);
+        set.string(&mut self.name, "name", super::NAME_HELP);
         set.string(
             &mut self.token,
             "peering-token",
@@ -76,16 +76,16 @@ impl Verb for Establish {
              or - to read standard input. The input is either the bare token, or JSON with \
              PeeringToken and PeerName, in which case -name is optional.",
         );
-        set.pairs(&mut self.meta, "meta", super::META);
+        set.pairs(&mut self.meta, "meta", super::META_HELP);
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         if !call.args.is_empty() {
             // Do not echo the arguments: one may be a token whose flag was omitted.
-            call.say("Warning: ignoring the positional arguments");
+            call.print_stderr("Warning: ignoring the positional arguments");
         }
-        let read_elsewhere = self.token == "-" || self.token.starts_with('@');
-        if !read_elsewhere {
+        let is_indirect = self.token == "-" || self.token.starts_with('@');
+        if !is_indirect {
             required(&self.name, "name")?;
         }
         let source = TokenSource::read(required(&self.token, "peering-token")?, call)?;
@@ -109,7 +109,7 @@ impl Verb for Establish {
             .json(&body)
             .send_ok()
             .await
-            .doing(&format!("Error establishing peering for {name}"))?;
+            .context(&format!("Error establishing peering for {name}"))?;
         wait_for_stream(&client, name, partition).await;
         Ok(Report::text(format!("Successfully established peering connection with {name}")))
     }

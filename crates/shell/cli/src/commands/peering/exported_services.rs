@@ -3,13 +3,13 @@
 use model::Peering;
 use serde_json::{Value, json};
 
-use super::{Format, absent, find, format, required};
-use crate::client::flags::{ClientFlags, Groups};
+use super::{Format, find, format, not_found, required};
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
-use crate::help::Page;
+use crate::help::HelpPage;
 use crate::output::go_json::Layout;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Call, Verb};
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, Subcommand};
 
 #[derive(Default)]
 pub(crate) struct ExportedServices {
@@ -18,8 +18,8 @@ pub(crate) struct ExportedServices {
     format: String,
 }
 
-impl Verb for ExportedServices {
-    const PAGE: Page = Page {
+impl Subcommand for ExportedServices {
+    const PAGE: HelpPage = HelpPage {
         path: "peering exported-services",
         synopsis: "List the services exported to a peer",
         usage: &["[options] -name <peer name>"],
@@ -31,18 +31,19 @@ impl Verb for ExportedServices {
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CP);
-        set.string(&mut self.name, "name", super::NAME);
-        set.string(&mut self.format, "format", super::FORMAT);
+        self.http.bind(set, FlagGroups::CLIENT_PARTITION);
+        set.string(&mut self.name, "name", super::NAME_HELP);
+        set.string(&mut self.format, "format", super::FORMAT_HELP);
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let name = required(&self.name, "name")?;
         let format = format(&self.format)?;
         let client = call.client(&self.http)?;
-        let reading = "Error reading peering";
-        let answer = find(&client, name).await.doing(reading)?.ok_or_else(|| absent(name))?;
-        let peering: Peering = answer.json().doing(reading)?;
+        let context = "Error reading peering";
+        let response =
+            find(&client, name).await.context(context)?.ok_or_else(|| not_found(name))?;
+        let peering: Peering = response.json().context(context)?;
         let services = &peering.stream_status.exported_services;
         Ok(match format {
             Format::Json => {

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 
 use super::{Format, format, required};
-use crate::client::flags::{ClientFlags, Groups};
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
-use crate::help::Page;
+use crate::help::HelpPage;
 use crate::output::go_json::Layout;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Call, Verb};
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, Subcommand};
 
 #[derive(Default)]
 pub(crate) struct GenerateToken {
@@ -21,8 +21,8 @@ pub(crate) struct GenerateToken {
     format: String,
 }
 
-impl Verb for GenerateToken {
-    const PAGE: Page = Page {
+impl Subcommand for GenerateToken {
+    const PAGE: HelpPage = HelpPage {
         path: "peering generate-token",
         synopsis: "Generate a peering token",
         usage: &["[options] -name <peer name>"],
@@ -39,9 +39,9 @@ impl Verb for GenerateToken {
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CP);
-        set.string(&mut self.name, "name", super::NAME);
-        set.pairs(&mut self.meta, "meta", super::META);
+        self.http.bind(set, FlagGroups::CLIENT_PARTITION);
+        set.string(&mut self.name, "name", super::NAME_HELP);
+        set.pairs(&mut self.meta, "meta", super::META_HELP);
         set.string(
             &mut self.external_addresses,
             "server-external-addresses",
@@ -49,10 +49,10 @@ impl Verb for GenerateToken {
              cluster's servers, such as a load balancer. They replace the servers' own addresses \
              in the token.",
         );
-        set.string(&mut self.format, "format", super::FORMAT);
+        set.string(&mut self.format, "format", super::FORMAT_HELP);
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let name = required(&self.name, "name")?;
         let format = format(&self.format)?;
         let client = call.client(&self.http)?;
@@ -67,18 +67,18 @@ impl Verb for GenerateToken {
             let addresses: Vec<&str> = self.external_addresses.split(',').map(str::trim).collect();
             body["ServerExternalAddresses"] = json!(addresses);
         }
-        let doing = format!("Error generating peering token for {name}");
+        let context = format!("Error generating peering token for {name}");
         let response = client.post("/v1/peering/token").json(&body).send_ok().await;
-        let response = response.doing(&doing)?;
+        let response = response.context(&context)?;
         let warning = response.header("x-consul-warning").map(|text| format!("Warning: {text}"));
-        let answer: Value = response.value().doing(&doing)?;
-        let token = answer.get("PeeringToken").and_then(Value::as_str).unwrap_or_default();
+        let body_json: Value = response.value().context(&context)?;
+        let token = body_json.get("PeeringToken").and_then(Value::as_str).unwrap_or_default();
         let report = match format {
             Format::Pretty => Report::text(token),
             Format::Json => Report::json(&json!({ "PeeringToken": token }), Layout::Compact),
         };
         Ok(match warning {
-            Some(warning) => report.remark(warning),
+            Some(warning) => report.notice(warning),
             None => report,
         })
     }

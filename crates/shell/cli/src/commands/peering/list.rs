@@ -8,13 +8,13 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::{Format, format};
-use crate::client::flags::{ClientFlags, Groups};
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
-use crate::help::Page;
+use crate::help::HelpPage;
 use crate::output::columns;
 use crate::output::go_json::Layout;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Call, Verb};
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, Subcommand};
 
 #[derive(Default)]
 pub(crate) struct List {
@@ -22,8 +22,8 @@ pub(crate) struct List {
     format: String,
 }
 
-impl Verb for List {
-    const PAGE: Page = Page {
+impl Subcommand for List {
+    const PAGE: HelpPage = HelpPage {
         path: "peering list",
         synopsis: "List peerings",
         usage: &["[options]"],
@@ -37,23 +37,23 @@ impl Verb for List {
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CP);
-        set.string(&mut self.format, "format", super::FORMAT);
+        self.http.bind(set, FlagGroups::CLIENT_PARTITION);
+        set.string(&mut self.format, "format", super::FORMAT_HELP);
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let format = format(&self.format)?;
         let client = call.client(&self.http)?;
-        let listing = "Error listing peerings";
+        let context = "Error listing peerings";
         let request = client.get("/v1/peerings").query("details", "");
-        let answer = request.send_ok().await.doing(listing)?;
+        let response = request.send_ok().await.context(context)?;
         if format == Format::Json {
-            let mut rows: Vec<Value> = answer.json().doing(listing)?;
+            let mut rows: Vec<Value> = response.json().context(context)?;
             rows.sort_by(|a, b| a["Name"].as_str().cmp(&b["Name"].as_str()));
             return Ok(Report::json(&rows.into(), Layout::Compact));
         }
-        let troubles: Vec<Trouble> = answer.json().doing(listing)?;
-        let mut peerings: Vec<Peering> = answer.json().doing(listing)?;
+        let troubles: Vec<Trouble> = response.json().context(context)?;
+        let mut peerings: Vec<Peering> = response.json().context(context)?;
         if peerings.is_empty() {
             return Ok(Report::text("There are no peering connections."));
         }
@@ -71,7 +71,7 @@ impl Verb for List {
             }
         }
         let remarks = troubles.iter().filter_map(Trouble::remark);
-        Ok(remarks.fold(Report::text(columns::table(table)), Report::remark))
+        Ok(remarks.fold(Report::text(columns::table(table)), Report::notice))
     }
 }
 
@@ -93,11 +93,13 @@ impl Trouble {
     fn remark(&self) -> Option<String> {
         let Self { name, partition, state, trouble } = self;
         let trouble = trouble.as_ref()?.split_whitespace().collect::<Vec<_>>().join(" ");
-        let place = match partition.as_str() {
+        let partition_flag = match partition.as_str() {
             "" | DEFAULT => String::new(),
             partition => format!(" -partition {partition}"),
         };
-        Some(format!("{name} is {state}: {trouble}; see consul peering doctor{place} -name {name}"))
+        Some(format!(
+            "{name} is {state}: {trouble}; see consul peering doctor{partition_flag} -name {name}"
+        ))
     }
 }
 

@@ -8,15 +8,15 @@ use model::{Peering, Timestamp};
 use syntax::duration::GoDuration;
 use syntax::gotime::GoTime;
 
-use super::{Format, absent, format, required};
-use crate::client::flags::{ClientFlags, Groups};
+use super::{Format, format, not_found, required};
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::client::{Client, Response};
 use crate::goflag::FlagSet;
-use crate::help::Page;
+use crate::help::HelpPage;
 use crate::output::go_json::Layout;
 use crate::output::terminal;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Call, Verb};
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, Subcommand};
 
 pub(crate) struct Read {
     http: ClientFlags,
@@ -27,9 +27,9 @@ pub(crate) struct Read {
 }
 
 /// Polling interval for `-wait`.
-const PAUSE: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Minimum timeout of each request, however little of `-timeout` remains.
-const LEAST: Duration = Duration::from_secs(1);
+const MIN_REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Default for Read {
     fn default() -> Self {
@@ -43,8 +43,8 @@ impl Default for Read {
     }
 }
 
-impl Verb for Read {
-    const PAGE: Page = Page {
+impl Subcommand for Read {
+    const PAGE: HelpPage = HelpPage {
         path: "peering read",
         synopsis: "Show the details of a peering",
         usage: &["[options] -name <peer name>"],
@@ -59,9 +59,9 @@ impl Verb for Read {
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CP);
-        set.string(&mut self.name, "name", super::NAME);
-        set.string(&mut self.format, "format", super::FORMAT);
+        self.http.bind(set, FlagGroups::CLIENT_PARTITION);
+        set.string(&mut self.name, "name", super::NAME_HELP);
+        set.string(&mut self.format, "format", super::FORMAT_HELP);
         set.string(
             &mut self.wait,
             "wait",
@@ -74,102 +74,109 @@ impl Verb for Read {
         );
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let name = required(&self.name, "name")?;
         let format = format(&self.format)?;
         if !["", "synced"].contains(&self.wait.as_str()) {
             return Err(Failure::new("Invalid -wait, the only supported value is \"synced\""));
         }
         let client = call.client(&self.http)?;
-        let answer = match self.wait.as_str() {
-            "" => super::find(&client, name).await.doing(READING)?.ok_or_else(|| absent(name))?,
+        let response = match self.wait.as_str() {
+            "" => super::find(&client, name)
+                .await
+                .context(READ_ERROR)?
+                .ok_or_else(|| not_found(name))?,
             _ => self.synced(&client, name).await?,
         };
         if format == Format::Json {
             // Fetch again with `details`, which adds fields to Consul's response.
             let request = client.get(&super::path(name)).query("details", "");
-            let answer = request.find().await.doing(READING)?.ok_or_else(|| absent(name))?;
-            return Ok(Report::json(&answer.value().doing(READING)?, Layout::Compact));
+            let response =
+                request.find().await.context(READ_ERROR)?.ok_or_else(|| not_found(name))?;
+            return Ok(Report::json(&response.value().context(READ_ERROR)?, Layout::Compact));
         }
-        let peering: Peering = answer.json().doing(READING)?;
-        let text = block(&peering).doing(READING)?;
-        Ok(Report::text(text + &freshness(&answer)))
+        let peering: Peering = response.json().context(READ_ERROR)?;
+        let text = format_peering(&peering).context(READ_ERROR)?;
+        Ok(Report::text(text + &freshness(&response)))
     }
 }
 
 impl Read {
     /// Polls until the peering is synced or `-timeout` expires.
     async fn synced(&self, client: &Client, name: &str) -> Result<Response, Failure> {
-        let patience = Duration::from_nanos(u64::try_from(self.timeout.0).unwrap_or_default());
+        let timeout = Duration::from_nanos(u64::try_from(self.timeout.0).unwrap_or_default());
         let started = Instant::now();
-        let mut asked = u64::MAX;
+        let mut proof_request = u64::MAX;
         loop {
             let request = client.get(&super::path(name)).query("verify", "true").find();
             // Allow the request time to complete, even if the timeout is nearly used up.
-            let left = patience.saturating_sub(started.elapsed()).max(LEAST);
-            let answer = tokio::time::timeout(left, request).await;
-            let answer = answer
-                .map_err(|_| Failure::new(format!("{READING}: timed out waiting for the agent")))?;
-            let answer = answer.doing(READING)?.ok_or_else(|| absent(name))?;
+            let remaining = timeout.saturating_sub(started.elapsed()).max(MIN_REQUEST_TIMEOUT);
+            let response = tokio::time::timeout(remaining, request).await;
+            let response = response.map_err(|_| {
+                Failure::new(format!("{READ_ERROR}: timed out waiting for the agent"))
+            })?;
+            let response = response.context(READ_ERROR)?.ok_or_else(|| not_found(name))?;
             // Take the minimum, because proof request numbers reset when the agent restarts.
-            asked = asked.min(number(&answer, headers::ASKED).unwrap_or(u64::MAX));
-            if is_synced(&answer, asked) {
-                return Ok(answer);
+            proof_request = proof_request
+                .min(numeric_header(&response, headers::VERIFY_REQUESTED).unwrap_or(u64::MAX));
+            if is_synced(&response, proof_request) {
+                return Ok(response);
             }
-            if started.elapsed() >= patience {
-                return Err(Failure::new(not_synced(name, &answer)));
+            if started.elapsed() >= timeout {
+                return Err(Failure::new(not_synced_message(name, &response)));
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 }
 
-const READING: &str = "Error reading peering";
+const READ_ERROR: &str = "Error reading peering";
 
 /// Returns `true` if both sides are in sync. A peer that supports proofs must have sent one for
-/// request number `asked` or later.
-fn is_synced(answer: &Response, asked: u64) -> bool {
-    let is_proved = number(answer, headers::ANSWERED).is_none_or(|answered| answered >= asked);
-    answer.header(headers::SYNCED) == Some("true") && is_proved
+/// request number `proof_request` or later.
+fn is_synced(response: &Response, proof_request: u64) -> bool {
+    let is_proved = numeric_header(response, headers::VERIFY_COMPLETED)
+        .is_none_or(|proved_request| proved_request >= proof_request);
+    response.header(headers::SYNCED) == Some("true") && is_proved
 }
 
-fn number(answer: &Response, header: &str) -> Option<u64> {
-    answer.header(header)?.parse().ok()
+fn numeric_header(response: &Response, header: &str) -> Option<u64> {
+    response.header(header)?.parse().ok()
 }
 
 /// Formats the freshness and sync status from Proconsul's response headers; empty if the agent
 /// sends none.
-fn freshness(answer: &Response) -> String {
+fn freshness(response: &Response) -> String {
     let mut lines = String::new();
-    let age = answer.header(headers::AGE).and_then(|age| age.parse().ok());
-    if let (Some(freshness), Some(age)) = (answer.header(headers::FRESHNESS), age) {
+    let age = response.header(headers::AGE).and_then(|age| age.parse().ok());
+    if let (Some(freshness), Some(age)) = (response.header(headers::FRESHNESS), age) {
         let age = GoDuration(i64::saturating_mul(age, 1_000_000));
         lines += &format!("Freshness:    {freshness} {age} ago");
-        if let Some(index) = answer.header(headers::INDEX) {
+        if let Some(index) = response.header(headers::INDEX) {
             lines += &format!(", at index {index}");
         }
         lines.push('\n');
     }
-    if let Some(synced) = answer.header(headers::SYNCED) {
+    if let Some(synced) = response.header(headers::SYNCED) {
         lines += &format!("Synced:       {synced}\n");
     }
-    if let Some(trouble) = answer.header(headers::TROUBLE) {
+    if let Some(trouble) = response.header(headers::TROUBLE) {
         lines += &format!("Trouble:      {trouble}\n");
     }
     lines
 }
 
-fn not_synced(name: &str, answer: &Response) -> String {
-    let state = answer.header(headers::STATE).unwrap_or("in an unknown state");
+fn not_synced_message(name: &str, response: &Response) -> String {
+    let state = response.header(headers::STATE).unwrap_or("in an unknown state");
     let mut text = format!("Peering {name} is {state} and not synced");
-    if let Some(trouble) = answer.header(headers::TROUBLE) {
+    if let Some(trouble) = response.header(headers::TROUBLE) {
         text += &format!(": {trouble}");
     }
     text
 }
 
 /// Formats the peering in Consul's layout, which ends with an empty line.
-fn block(peering: &Peering) -> Result<String, Error> {
+fn format_peering(peering: &Peering) -> Result<String, Error> {
     let mut out = String::new();
     writeln!(out, "Name:         {}\nID:           {}", peering.name, peering.id)?;
     if !peering.partition.is_empty() && &*peering.partition != "default" {
@@ -199,21 +206,21 @@ fn block(peering: &Peering) -> Result<String, Error> {
     let status = &peering.stream_status;
     writeln!(out, "\nImported Services: {}", status.imported_services.len())?;
     writeln!(out, "Exported Services: {}", status.exported_services.len())?;
-    writeln!(out, "\nLast Heartbeat:    {}", instant(status.last_heartbeat))?;
-    writeln!(out, "Last Send:         {}", instant(status.last_send))?;
-    writeln!(out, "Last Receive:      {}", instant(status.last_receive))?;
+    writeln!(out, "\nLast Heartbeat:    {}", format_timestamp(status.last_heartbeat))?;
+    writeln!(out, "Last Send:         {}", format_timestamp(status.last_send))?;
+    writeln!(out, "Last Receive:      {}", format_timestamp(status.last_receive))?;
     writeln!(out, "\nCreate Index: {}", peering.create_index)?;
     writeln!(out, "Modify Index: {}", peering.modify_index)?;
     Ok(out)
 }
 
-fn instant(at: Option<Timestamp>) -> String {
+fn format_timestamp(at: Option<Timestamp>) -> String {
     at.map_or_else(|| "<nil>".to_owned(), |at| GoTime::from_unix_nanos(at.0).to_string())
 }
 
 #[cfg(test)]
 mod tests {
-    use super::block;
+    use super::format_peering;
 
     #[test]
     fn shows_deletion_time_and_addresses_on_one_line() {
@@ -222,7 +229,7 @@ mod tests {
             "DeletedAt": "2026-11-22T21:06:24.5Z",
             "PeerServerAddresses": ["a:1", "b:2"],
         }));
-        let text = block(&peering.unwrap()).unwrap();
+        let text = format_peering(&peering.unwrap()).unwrap();
         assert!(text.starts_with(
             "Name:         n\nID:           i\nPartition:    team\n\
              DeletedAt:    2026-11-22T21:06:24Z\nState:        DELETING\n\n"

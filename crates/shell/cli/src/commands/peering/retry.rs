@@ -1,11 +1,11 @@
 //! `consul peering retry`.
 
 use super::required;
-use crate::client::flags::{ClientFlags, Groups};
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
-use crate::help::Page;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Call, Verb};
+use crate::help::HelpPage;
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, Subcommand};
 
 #[derive(Default)]
 pub(crate) struct Retry {
@@ -13,8 +13,8 @@ pub(crate) struct Retry {
     name: String,
 }
 
-impl Verb for Retry {
-    const PAGE: Page = Page {
+impl Subcommand for Retry {
+    const PAGE: HelpPage = HelpPage {
         path: "peering retry",
         synopsis: "Reconnect to a peer immediately",
         usage: &["[options] -name <peer name>"],
@@ -28,15 +28,15 @@ impl Verb for Retry {
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CP);
-        set.string(&mut self.name, "name", super::NAME);
+        self.http.bind(set, FlagGroups::CLIENT_PARTITION);
+        set.string(&mut self.name, "name", super::NAME_HELP);
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let name = required(&self.name, "name")?;
         let client = call.client(&self.http)?;
         let request = client.put(&format!("/v1/peering/retry/{name}"));
-        request.send_ok().await.doing(&format!("Error connecting with {name}"))?;
+        request.send_ok().await.context(&format!("Error connecting with {name}"))?;
         Ok(Report::text(format!("{name} is connected")))
     }
 }

@@ -7,7 +7,7 @@ use serde::Deserialize;
 
 use crate::input;
 use crate::report::Failure;
-use crate::verb::Call;
+use crate::subcommand::Invocation;
 
 /// The parsed input. All fields but the token are empty unless it was JSON.
 #[derive(Default, Deserialize)]
@@ -25,17 +25,17 @@ pub(super) struct TokenSource {
 
 impl TokenSource {
     /// Resolves the value of `-peering-token`.
-    pub(super) fn read(word: &str, call: &mut Call<'_>) -> Result<Self, Failure> {
-        if word != "-" && !word.starts_with('@') {
-            if input::file(call.environment, word).is_ok() {
+    pub(super) fn read(arg: &str, call: &mut Invocation<'_>) -> Result<Self, Failure> {
+        if arg != "-" && !arg.starts_with('@') {
+            if input::file(call.environment, arg).is_ok() {
                 let text = format!(
-                    "Error reading the peering token: {word} is a file; to read the token from it, write @{word}"
+                    "Error reading the peering token: {arg} is a file; to read the token from it, write @{arg}"
                 );
                 return Err(Failure::new(text));
             }
-            return Ok(Self { token: word.to_owned(), ..Self::default() });
+            return Ok(Self { token: arg.to_owned(), ..Self::default() });
         }
-        let text = input::text(input::word(call.environment, word))
+        let text = input::text(input::data_arg(call.environment, arg))
             .map_err(|error| Failure::new(format!("Error reading the peering token: {error}")))?;
         Self::parse(&text)
     }

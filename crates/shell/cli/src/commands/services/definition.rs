@@ -6,7 +6,7 @@ use syntax::decoder::is_spelling_of;
 
 use crate::config_files;
 use crate::report::Failure;
-use crate::verb::Call;
+use crate::subcommand::Invocation;
 
 /// A service to register or deregister.
 pub(super) struct Definition {
@@ -29,11 +29,11 @@ impl Definition {
 
     /// Merges in fields given by their API names. Lists and objects are extended; other values are
     /// replaced.
-    pub(super) fn add(&mut self, fields: Map<String, Value>) {
+    pub(super) fn merge(&mut self, fields: Map<String, Value>) {
         let Some(body) = self.body.as_object_mut() else { return };
         for (name, new) in fields {
-            let typed = body.iter_mut().find(|(key, _)| is_spelling_of(key, &name));
-            match (typed.map(|(_, value)| value), new) {
+            let existing = body.iter_mut().find(|(key, _)| is_spelling_of(key, &name));
+            match (existing.map(|(_, value)| value), new) {
                 (Some(Value::Array(old)), Value::Array(new)) => old.extend(new),
                 (Some(Value::Object(old)), Value::Object(new)) => old.extend(new),
                 (Some(old), new) => *old = new,
@@ -54,47 +54,48 @@ impl Definition {
 }
 
 /// Loads the services defined in configuration files. Other settings are parsed but ignored.
-pub(super) fn from_files(call: &mut Call<'_>) -> Result<Vec<Definition>, Failure> {
-    let failed = |error: &dyn std::fmt::Display| Failure::new(format!("Error: {error}"));
-    let (files, mut warnings) =
-        config_files::read(call.environment, &call.args, None).map_err(|error| failed(&error))?;
+pub(super) fn from_files(call: &mut Invocation<'_>) -> Result<Vec<Definition>, Failure> {
+    let load_error = |error: &dyn std::fmt::Display| Failure::new(format!("Error: {error}"));
+    let (files, mut warnings) = config_files::read(call.environment, &call.args, None)
+        .map_err(|error| load_error(&error))?;
     let sources: Vec<_> = files.iter().map(config_files::ConfigFile::source).collect();
     let args = AgentArgs { dev: true, ..AgentArgs::default() };
-    let (settings, more) = config::assemble(&args, &sources).map_err(|error| failed(&error))?;
-    warnings.extend(more);
+    let (settings, merge_warnings) =
+        config::assemble(&args, &sources).map_err(|error| load_error(&error))?;
+    warnings.extend(merge_warnings);
     for warning in warnings {
-        call.say(&warning.to_string());
+        call.print_stderr(&warning.to_string());
     }
     let services = settings.get("services").and_then(|setting| setting.value.as_array().cloned());
     let services = services.unwrap_or_default();
     if services.is_empty() {
-        call.say("Warning: the files define no services");
+        call.print_stderr("Warning: the files define no services");
     }
     for warning in
         services.iter().filter_map(Value::as_object).filter_map(syntax::whitespace::warning)
     {
-        call.say(&format!("Warning: {warning}"));
+        call.print_stderr(&format!("Warning: {warning}"));
     }
-    Ok(services.into_iter().map(|typed| Definition { body: api_spelling(typed) }).collect())
+    Ok(services.into_iter().map(|service| Definition { body: to_api_casing(service) }).collect())
 }
 
 /// Objects with user-defined keys, which are passed through unchanged.
-const AS_TYPED: &[&str] = &["arguments", "config", "header", "meta"];
+const OPAQUE_FIELDS: &[&str] = &["arguments", "config", "header", "meta"];
 
 /// Converts the snake case keys of files to the API's casing: `enable_tag_override` becomes
 /// `EnableTagOverride`.
-fn api_spelling(value: Value) -> Value {
+fn to_api_casing(value: Value) -> Value {
     match value {
-        Value::Array(items) => items.into_iter().map(api_spelling).collect(),
+        Value::Array(items) => items.into_iter().map(to_api_casing).collect(),
         Value::Object(object) => object
             .into_iter()
             .map(|(key, value)| {
                 let value = match key.to_ascii_lowercase().replace('_', "").as_str() {
-                    name if AS_TYPED.contains(&name) => value,
-                    "taggedaddresses" => named(value),
-                    _ => api_spelling(value),
+                    name if OPAQUE_FIELDS.contains(&name) => value,
+                    "taggedaddresses" => convert_map_values(value),
+                    _ => to_api_casing(value),
                 };
-                (camel(&key), value)
+                (pascal_case(&key), value)
             })
             .collect::<Map<_, _>>()
             .into(),
@@ -103,18 +104,18 @@ fn api_spelling(value: Value) -> Value {
 }
 
 /// Converts the values of a map while keeping its user-defined keys.
-fn named(value: Value) -> Value {
+fn convert_map_values(value: Value) -> Value {
     match value {
         Value::Object(object) => object
             .into_iter()
-            .map(|(name, value)| (name, api_spelling(value)))
+            .map(|(name, value)| (name, to_api_casing(value)))
             .collect::<Map<_, _>>()
             .into(),
-        other => api_spelling(other),
+        other => to_api_casing(other),
     }
 }
 
-fn camel(key: &str) -> String {
+fn pascal_case(key: &str) -> String {
     let capitalised = |part: &str| {
         let mut chars = part.chars();
         chars
@@ -126,7 +127,7 @@ fn camel(key: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{Definition, api_spelling};
+    use super::{Definition, to_api_casing};
     use serde_json::json;
 
     #[test]
@@ -134,7 +135,7 @@ mod tests {
         let body = json!({ "id": "a", "Port": 1, "tags": ["x"], "Meta": { "k": "1", "l": "2" } });
         let mut definition = Definition { body };
         let flags = json!({ "ID": "b", "Tags": ["y"], "Meta": { "k": "3" }, "Address": "h" });
-        definition.add(flags.as_object().cloned().unwrap());
+        definition.merge(flags.as_object().cloned().unwrap());
         let expected = json!({
             "id": "b", "Port": 1, "tags": ["x", "y"], "Meta": { "k": "3", "l": "2" }, "Address": "h",
         });
@@ -143,7 +144,7 @@ mod tests {
 
     #[test]
     fn converts_api_keys_but_not_user_keys() {
-        let typed = json!({
+        let service = json!({
             "name": "web",
             "enable_tag_override": true,
             "meta": { "my_key": "1" },
@@ -159,6 +160,6 @@ mod tests {
             "Checks": [{ "DeregisterCriticalServiceAfter": "1m", "Header": { "x_y": ["1"] } }],
             "Proxy": { "LocalServicePort": 1, "Config": { "envoy_local_cluster": { "a_b": 1 } } },
         });
-        assert_eq!(api_spelling(typed), sent);
+        assert_eq!(to_api_casing(service), sent);
     }
 }

@@ -3,11 +3,11 @@
 use serde_json::json;
 
 use super::definition::{Definition, from_files};
-use crate::client::flags::{ClientFlags, Groups};
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
-use crate::help::Page;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Arguments, Call, Verb};
+use crate::help::HelpPage;
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 
 #[derive(Default)]
 pub(crate) struct Deregister {
@@ -15,8 +15,8 @@ pub(crate) struct Deregister {
     id: String,
 }
 
-impl Verb for Deregister {
-    const PAGE: Page = Page {
+impl Subcommand for Deregister {
+    const PAGE: HelpPage = HelpPage {
         path: "services deregister",
         synopsis: "Deregister services from the local agent",
         usage: &["[options] [FILE...]"],
@@ -27,14 +27,14 @@ impl Verb for Deregister {
             "$ consul services deregister web.hcl",
         ],
     };
-    const ARGUMENTS: Arguments = Arguments::Taken;
+    const ARGUMENTS: PositionalArgs = PositionalArgs::Accepted;
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CSM);
+        self.http.bind(set, FlagGroups::SERVER_TENANCY);
         set.string(&mut self.id, "id", "ID of the service instance to deregister.");
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let definitions = match (call.args.is_empty(), self.id.is_empty()) {
             (true, true) => {
                 let text = "Service deregistration requires at least one argument or -id.";
@@ -53,7 +53,7 @@ impl Verb for Deregister {
                 .put(&format!("/v1/agent/service/deregister/{id}"))
                 .send_ok()
                 .await
-                .doing(&format!("Error deregistering service \"{id}\""))?;
+                .context(&format!("Error deregistering service \"{id}\""))?;
             call.print(&Report::line(format!("Deregistered service: {id}")));
         }
         Ok(Report::silent())

@@ -5,14 +5,13 @@ use syntax::strconv::quote;
 
 use crate::{
     client::{
-        ApiErrorKind, ClientError,
-        flags::{ClientFlags, Groups},
-        pick,
+        ApiErrorKind, ClientError, flag_or_env,
+        flags::{ClientFlags, FlagGroups},
     },
     goflag::FlagSet,
-    help::Page,
-    report::{Doing, Failure, Report},
-    verb::{Call, Verb},
+    help::HelpPage,
+    report::{Failure, Report, ResultExt},
+    subcommand::{Invocation, Subcommand},
 };
 
 /// Name of the default partition and namespace.
@@ -26,8 +25,8 @@ pub(crate) struct Export {
     partitions: String,
 }
 
-impl Verb for Export {
-    const PAGE: Page = Page {
+impl Subcommand for Export {
+    const PAGE: HelpPage = HelpPage {
         path: "services export",
         synopsis: "Export a service to peers or partitions",
         usage: &["[options] -name <service name> -consumer-peers <other cluster name>"],
@@ -39,7 +38,7 @@ impl Verb for Export {
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CM);
+        self.http.bind(set, FlagGroups::CLIENT_TENANCY);
         set.string(&mut self.name, "name", "(Required) Name of the service to export.");
         set.string(
             &mut self.peers,
@@ -54,21 +53,21 @@ impl Verb for Export {
         );
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let consumers = self.consumers()?;
         let client = call.client(&self.http)?;
-        let chosen = |flag, variable| pick(flag, call.environment, variable);
-        let entry_name = chosen(&self.http.partition, "CONSUL_PARTITION");
+        let resolve = |flag, variable| flag_or_env(flag, call.environment, variable);
+        let entry_name = resolve(&self.http.partition, "CONSUL_PARTITION");
         let entry_name = entry_name.map_or_else(|| DEFAULT.to_owned(), |name| name.to_lowercase());
-        let namespace = chosen(&self.http.namespace, "CONSUL_NAMESPACE").unwrap_or_default();
-        let reading = &*format!("Error reading config entry exported-services/{entry_name}");
-        let answer = client
+        let namespace = resolve(&self.http.namespace, "CONSUL_NAMESPACE").unwrap_or_default();
+        let read_context = &*format!("Error reading config entry exported-services/{entry_name}");
+        let response = client
             .get(&format!("/v1/config/exported-services/{entry_name}"))
             .find()
             .await
-            .doing(reading)?;
-        let mut entry = match answer {
-            Some(answer) => answer.json().doing(reading)?,
+            .context(read_context)?;
+        let mut entry = match response {
+            Some(response) => response.json().context(read_context)?,
             None => Map::from_iter([
                 ("Kind".to_owned(), json!("exported-services")),
                 ("Name".to_owned(), json!(entry_name)),
@@ -76,18 +75,19 @@ impl Verb for Export {
         };
         let index = entry.get("ModifyIndex").and_then(Value::as_u64).unwrap_or(0);
         if self.add(&mut entry, &namespace, &consumers).is_none() {
-            return Err(Failure::new(format!("{reading}: unexpected structure")));
+            return Err(Failure::new(format!("{read_context}: unexpected structure")));
         }
-        let writing = "Error writing config entry";
+        let write_context = "Error writing config entry";
         let request = client.put("/v1/config").query("cas", index.to_string());
-        let answer = request.json(&entry.into()).send_ok().await;
-        let answer = answer.map_err(|error| explained(&error)).doing(writing)?;
-        let written: bool = answer.json().doing(writing)?;
+        let response = request.json(&entry.into()).send_ok().await;
+        let response =
+            response.map_err(|error| with_partition_hint(&error)).context(write_context)?;
+        let written: bool = response.json().context(write_context)?;
         if !written {
             let text = "Config entry was changed during update. Please try again";
             return Err(Failure::new(text));
         }
-        Ok(Report::line(self.success()).warnings(answer.warnings()))
+        Ok(Report::line(self.success_message()).warnings(response.warnings()))
     }
 }
 
@@ -102,12 +102,12 @@ impl Export {
             return Err(Failure::new(text));
         }
         let mut consumers = Vec::new();
-        for (key, what, list) in
+        for (key, label, list) in
             [("Peer", "peer", &self.peers), ("Partition", "partition", &self.partitions)]
         {
             for name in list.split(',').filter(|_| !list.is_empty()) {
                 if name.is_empty() {
-                    return Err(Failure::new(format!("Invalid {what} \"\"")));
+                    return Err(Failure::new(format!("Invalid {label} \"\"")));
                 }
                 consumers.push(json!({ key: name }));
             }
@@ -125,11 +125,11 @@ impl Export {
     ) -> Option<()> {
         entry.shift_remove("Hash");
         let services = array(entry, "Services")?;
-        let is_ours = |service: &Value| {
-            let theirs = service["Namespace"].as_str().unwrap_or_default();
-            service["Name"] == *self.name && or_default(theirs) == or_default(namespace)
+        let is_target = |service: &Value| {
+            let service_namespace = service["Namespace"].as_str().unwrap_or_default();
+            service["Name"] == *self.name && or_default(service_namespace) == or_default(namespace)
         };
-        if let Some(service) = services.iter_mut().find(|service| is_ours(service)) {
+        if let Some(service) = services.iter_mut().find(|service| is_target(service)) {
             let present = array(service.as_object_mut()?, "Consumers")?;
             for consumer in consumers {
                 if !present.contains(consumer) {
@@ -147,9 +147,9 @@ impl Export {
         Some(())
     }
 
-    fn success(&self) -> String {
+    fn success_message(&self) -> String {
         let quoted = |names: &String| quote(names);
-        let whom = match (self.peers.is_empty(), self.partitions.is_empty()) {
+        let recipients = match (self.peers.is_empty(), self.partitions.is_empty()) {
             (false, false) => format!(
                 "cluster peers {} and to partitions {}",
                 quoted(&self.peers),
@@ -158,13 +158,13 @@ impl Export {
             (false, true) => format!("cluster peers {}", quoted(&self.peers)),
             (true, _) => format!("partitions {}", quoted(&self.partitions)),
         };
-        format!("Successfully exported service {} to {whom}", quoted(&self.name))
+        format!("Successfully exported service {} to {recipients}", quoted(&self.name))
     }
 }
 
 /// Adds a `-partition` hint to a name mismatch: an agent in a non-default partition writes there by
 /// default, where the entry must be named after the partition.
-fn explained(error: &ClientError) -> String {
+fn with_partition_hint(error: &ClientError) -> String {
     match error.api_error_kind() {
         Some(ApiErrorKind::WrongExportsName { partition }) => {
             format!("{error}: add -partition {partition}")
@@ -188,7 +188,7 @@ fn array<'a>(object: &'a mut Map<String, Value>, key: &str) -> Option<&'a mut Ve
 
 #[cfg(test)]
 mod tests {
-    use super::{ClientError, Export, explained};
+    use super::{ClientError, Export, with_partition_hint};
     use serde_json::{Value, json};
 
     fn export(name: &str, peers: &str, partitions: &str) -> Export {
@@ -251,16 +251,16 @@ mod tests {
     #[test]
     fn name_mismatch_suggests_partition_flag() {
         let error = |body: &str| ClientError::Status { code: 500, body: body.to_owned() };
-        let refusal = error("exported-services Name must be \"team\"");
-        assert_eq!(explained(&refusal), format!("{refusal}: add -partition team"));
-        assert_eq!(explained(&error("other")), error("other").to_string());
+        let message = error("exported-services Name must be \"team\"");
+        assert_eq!(with_partition_hint(&message), format!("{message}: add -partition team"));
+        assert_eq!(with_partition_hint(&error("other")), error("other").to_string());
     }
 
     #[test]
     fn success_names_peers_and_partitions() {
         let both = "Successfully exported service \"web\" to cluster peers \"a,b\" and to partitions \"p\"";
-        assert_eq!(export("web", "a,b", "p").success(), both);
+        assert_eq!(export("web", "a,b", "p").success_message(), both);
         let partitions = "Successfully exported service \"web\" to partitions \"p\"";
-        assert_eq!(export("web", "", "p").success(), partitions);
+        assert_eq!(export("web", "", "p").success_message(), partitions);
     }
 }

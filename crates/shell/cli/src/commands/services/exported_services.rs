@@ -4,13 +4,13 @@ use serde_json::Value;
 use syntax::filter::{Field, Filter, Kind, MAX_PATTERN_BYTES};
 
 use super::wants_json;
-use crate::client::flags::{ClientFlags, Groups};
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
-use crate::help::Page;
+use crate::help::HelpPage;
 use crate::output::columns;
 use crate::output::go_json::Layout;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Call, Verb};
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, Subcommand};
 
 #[derive(Default)]
 pub(crate) struct ExportedServices {
@@ -30,8 +30,8 @@ static CONSUMERS: [Field; 2] = [
     Field::new("Partitions", Kind::List(&Kind::String)),
 ];
 
-impl Verb for ExportedServices {
-    const PAGE: Page = Page {
+impl Subcommand for ExportedServices {
+    const PAGE: HelpPage = HelpPage {
         path: "services exported-services",
         synopsis: "List exported services",
         usage: &["[options]"],
@@ -43,21 +43,21 @@ impl Verb for ExportedServices {
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CSP);
+        self.http.bind(set, FlagGroups::SERVER_PARTITION);
         set.string(&mut self.filter, "filter", "Filter expression that services must match.");
-        set.string(&mut self.format, "format", super::FORMAT);
+        set.string(&mut self.format, "format", super::FORMAT_HELP);
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let json = wants_json(&self.format)?;
         let client = call.client(&self.http)?;
         let rows: Option<Vec<Value>> = client
             .get("/v1/exported-services")
             .fetch()
             .await
-            .doing("Error reading exported services")?;
+            .context("Error reading exported services")?;
         let filter = Filter::for_listing(&self.filter, &ROW, MAX_PATTERN_BYTES)
-            .doing("Error while creating filter")?;
+            .context("Error while creating filter")?;
         let mut rows = rows.unwrap_or_default();
         rows.retain(|row| filter.matches(row));
         Ok(if rows.is_empty() {
@@ -78,20 +78,20 @@ fn table(rows: &[Value]) -> String {
     };
     // Only clusters with tenancy support return these fields.
     let names = |row: &Value| ["Partition", "Namespace"].iter().any(|key| row[key].is_string());
-    let partitions = rows.iter().any(names);
-    let place = |row: &Value, key: &str| row[key].as_str().unwrap_or("default").to_owned();
-    let heading = if partitions {
+    let show_tenancy = rows.iter().any(names);
+    let tenancy_cell = |row: &Value, key: &str| row[key].as_str().unwrap_or("default").to_owned();
+    let heading = if show_tenancy {
         vec!["Service", "Partition", "Namespace", "Consumer Peers", "Consumer Partitions"]
     } else {
         vec!["Service", "Consumer Peers"]
     };
     let rows = rows.iter().map(|row| {
         let mut cells = vec![text(row, "Service")];
-        if partitions {
-            cells.extend([place(row, "Partition"), place(row, "Namespace")]);
+        if show_tenancy {
+            cells.extend([tenancy_cell(row, "Partition"), tenancy_cell(row, "Namespace")]);
         }
         cells.push(list(row, "Peers"));
-        if partitions {
+        if show_tenancy {
             cells.push(list(row, "Partitions"));
         }
         cells

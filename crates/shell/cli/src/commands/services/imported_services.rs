@@ -4,13 +4,13 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::wants_json;
-use crate::client::flags::{ClientFlags, Groups};
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
-use crate::help::Page;
+use crate::help::HelpPage;
 use crate::output::columns;
 use crate::output::go_json::Layout;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Call, Verb};
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, Subcommand};
 
 #[derive(Default)]
 pub(crate) struct ImportedServices {
@@ -30,8 +30,8 @@ struct Row {
     source_partition: String,
 }
 
-impl Verb for ImportedServices {
-    const PAGE: Page = Page {
+impl Subcommand for ImportedServices {
+    const PAGE: HelpPage = HelpPage {
         path: "services imported-services",
         synopsis: "List services imported from peers",
         usage: &["[options]"],
@@ -43,22 +43,22 @@ impl Verb for ImportedServices {
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CSP);
-        set.string(&mut self.format, "format", super::FORMAT);
+        self.http.bind(set, FlagGroups::SERVER_PARTITION);
+        set.string(&mut self.format, "format", super::FORMAT_HELP);
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let json = wants_json(&self.format)?;
         let client = call.client(&self.http)?;
-        let reading = "Error reading imported services";
-        let answer = client.get("/v1/imported-services").send_ok().await.doing(reading)?;
-        let rows: Option<Vec<Row>> = answer.json().doing(reading)?;
+        let context = "Error reading imported services";
+        let response = client.get("/v1/imported-services").send_ok().await.context(context)?;
+        let rows: Option<Vec<Row>> = response.json().context(context)?;
         let rows = rows.unwrap_or_default();
         if rows.is_empty() {
             return Ok(Report::text("No imported services found"));
         }
         if json {
-            let rows: Value = answer.value().doing(reading)?;
+            let rows: Value = response.value().context(context)?;
             return Ok(Report::json(&rows, Layout::Indented("    ")));
         }
         Ok(Report::text(table(rows)))
@@ -67,11 +67,11 @@ impl Verb for ImportedServices {
 
 fn table(rows: Vec<Row>) -> String {
     // Only clusters with tenancy support return these fields.
-    let partitions = rows.iter().any(|row| {
+    let show_tenancy = rows.iter().any(|row| {
         [&row.partition, &row.namespace, &row.source_partition].iter().any(|name| !name.is_empty())
     });
-    let place = |name: String| if name.is_empty() { "default".to_owned() } else { name };
-    let mut cells = vec![if partitions {
+    let or_default = |name: String| if name.is_empty() { "default".to_owned() } else { name };
+    let mut cells = vec![if show_tenancy {
         ["Service", "Partition", "Namespace", "Source Peer", "Source Partition"]
             .map(str::to_owned)
             .to_vec()
@@ -79,9 +79,9 @@ fn table(rows: Vec<Row>) -> String {
         ["Service", "Source Peer"].map(str::to_owned).to_vec()
     }];
     cells.extend(rows.into_iter().map(|row| {
-        if partitions {
-            let (partition, namespace) = (place(row.partition), place(row.namespace));
-            [row.service, partition, namespace, row.source_peer, place(row.source_partition)]
+        if show_tenancy {
+            let (partition, namespace) = (or_default(row.partition), or_default(row.namespace));
+            [row.service, partition, namespace, row.source_peer, or_default(row.source_partition)]
                 .to_vec()
         } else {
             [row.service, row.source_peer].to_vec()

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use serde_json::{Map, Value, json};
 
 use super::definition::{Definition, from_files};
-use crate::client::flags::{ClientFlags, Groups};
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
-use crate::help::Page;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Arguments, Call, Verb};
+use crate::help::HelpPage;
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 
 #[derive(Default)]
 pub(crate) struct Register {
@@ -25,8 +25,8 @@ pub(crate) struct Register {
     tagged_addresses: BTreeMap<String, String>,
 }
 
-impl Verb for Register {
-    const PAGE: Page = Page {
+impl Subcommand for Register {
+    const PAGE: HelpPage = HelpPage {
         path: "services register",
         synopsis: "Register services on the local agent",
         usage: &["[options] [FILE...]"],
@@ -38,10 +38,10 @@ impl Verb for Register {
             "$ consul services register web.hcl db.json",
         ],
     };
-    const ARGUMENTS: Arguments = Arguments::Taken;
+    const ARGUMENTS: PositionalArgs = PositionalArgs::Accepted;
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CSM);
+        self.http.bind(set, FlagGroups::SERVER_TENANCY);
         set.string(&mut self.id, "id", "ID of the service instance. Default: the service name.");
         set.string(&mut self.name, "name", "Name of the service.");
         set.string(
@@ -69,8 +69,8 @@ impl Verb for Register {
         );
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
-        let tagged = self.tagged().doing("Invalid Tagged Address")?;
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
+        let tagged = self.tagged().context("Invalid Tagged Address")?;
         let definitions = match (call.args.is_empty(), self.name.is_empty()) {
             (true, true) => {
                 let text = "Service registration requires at least one argument or flags.";
@@ -83,8 +83,8 @@ impl Verb for Register {
             (true, false) => vec![self.definition(&tagged)],
             (false, true) => {
                 let mut definitions = from_files(call)?;
-                if let Some(warning) = self.complete(&mut definitions, &tagged) {
-                    call.say(&warning);
+                if let Some(warning) = self.merge_flags(&mut definitions, &tagged) {
+                    call.print_stderr(&warning);
                 }
                 definitions
             }
@@ -97,7 +97,7 @@ impl Verb for Register {
                 .json(&definition.body)
                 .send_ok()
                 .await
-                .doing(&format!("Error registering service \"{name}\""))?;
+                .context(&format!("Error registering service \"{name}\""))?;
             call.print(&Report::line(format!("Registered service: {name}")));
         }
         Ok(Report::silent())
@@ -112,9 +112,9 @@ struct TaggedAddressError(String);
 impl Register {
     fn tagged(&self) -> Result<Map<String, Value>, TaggedAddressError> {
         let parse = |(name, text): (&String, &String)| {
-            let wrong = || TaggedAddressError(text.clone());
-            let (host, port) = text.rsplit_once(':').ok_or_else(wrong)?;
-            let port: u16 = port.parse().map_err(|_| wrong())?;
+            let invalid = || TaggedAddressError(text.clone());
+            let (host, port) = text.rsplit_once(':').ok_or_else(invalid)?;
+            let port: u16 = port.parse().map_err(|_| invalid())?;
             let host = host.trim_start_matches('[').trim_end_matches(']');
             Ok((name.clone(), json!({ "Address": host, "Port": port })))
         };
@@ -123,7 +123,7 @@ impl Register {
 
     /// Merges the flags into the single service defined by the files. If there are several, ignores
     /// the flags and returns a warning.
-    fn complete(
+    fn merge_flags(
         &self,
         definitions: &mut [Definition],
         tagged: &Map<String, Value>,
@@ -133,8 +133,8 @@ impl Register {
         let flags: Map<_, _> = flags.into_iter().filter(|(name, _)| name != "Name").collect();
         match definitions {
             _ if flags.is_empty() => None,
-            [only] => {
-                only.add(flags);
+            [single] => {
+                single.merge(flags);
                 None
             }
             several => Some(format!(
@@ -157,13 +157,13 @@ impl Register {
             ("TaggedAddresses", json!(tagged)),
         ];
         for (name, value) in fields {
-            let given = match &value {
+            let is_set = match &value {
                 Value::String(text) => !text.is_empty(),
                 Value::Array(items) => !items.is_empty(),
                 Value::Object(object) => !object.is_empty(),
                 number => number != &json!(0),
             };
-            if given {
+            if is_set {
                 body[name] = value;
             }
         }

@@ -4,10 +4,10 @@ use serde_json::json;
 
 use super::{file, source::archive};
 use crate::goflag::FlagSet;
-use crate::help::Page;
+use crate::help::HelpPage;
 use crate::output::go_json::{self, Layout};
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Arguments, Call, Verb};
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 
 /// Output is flushed in batches of this many bytes.
 const BATCH_BYTES: usize = 64 << 10;
@@ -15,8 +15,8 @@ const BATCH_BYTES: usize = 64 << 10;
 #[derive(Default)]
 pub(crate) struct Decode;
 
-impl Verb for Decode {
-    const PAGE: Page = Page {
+impl Subcommand for Decode {
+    const PAGE: HelpPage = HelpPage {
         path: "snapshot decode",
         synopsis: "Print the contents of a snapshot as JSON",
         usage: &["FILE"],
@@ -26,11 +26,11 @@ impl Verb for Decode {
             "$ consul snapshot decode backup.snap | jq 'select(.Type == \"kv\")'",
         ],
     };
-    const ARGUMENTS: Arguments = Arguments::Taken;
+    const ARGUMENTS: PositionalArgs = PositionalArgs::Accepted;
 
     fn flags<'a>(&'a mut self, _: &mut FlagSet<'a>) {}
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let archive = archive(call.environment, &file(call)?)?;
         let line = |kind: &str, data| {
             go_json::to_text(&json!({"Data": data, "Type": kind}), Layout::Compact)
@@ -38,20 +38,20 @@ impl Verb for Decode {
         // Stop the progress line: the records may go to the same terminal.
         call.environment.console.terminal.close();
         let mut lines = vec![line("SnapshotHeader", json!(archive.meta()))];
-        let (mut size, mut is_read) = (0, true);
+        let (mut size, mut is_stdout_open) = (0, true);
         let decoded = archive.each_record(|record| {
-            if !is_read {
+            if !is_stdout_open {
                 return;
             }
             let text = line(record.kind, record.data);
             size += text.len();
             lines.push(text);
             if size >= BATCH_BYTES {
-                is_read = call.print(&Report::lines(lines.drain(..)));
+                is_stdout_open = call.print(&Report::lines(lines.drain(..)));
                 size = 0;
             }
         });
-        decoded.doing("Error extracting snapshot data")?;
+        decoded.context("Error extracting snapshot data")?;
         Ok(Report::lines(lines))
     }
 }

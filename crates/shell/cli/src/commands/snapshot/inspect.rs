@@ -7,14 +7,14 @@ use state::{Archive, ArchiveMeta, Record};
 
 use super::{file, source::archive};
 use crate::goflag::FlagSet;
-use crate::help::Page;
+use crate::help::HelpPage;
 use crate::output::columns::tab_table;
 use crate::output::go_json::Layout;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Arguments, Call, Verb};
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 
 pub(crate) struct Inspect {
-    by_key: bool,
+    kv_details: bool,
     depth: i64,
     filter: String,
     format: String,
@@ -22,12 +22,12 @@ pub(crate) struct Inspect {
 
 impl Default for Inspect {
     fn default() -> Self {
-        Self { by_key: false, depth: 2, filter: String::new(), format: "pretty".to_owned() }
+        Self { kv_details: false, depth: 2, filter: String::new(), format: "pretty".to_owned() }
     }
 }
 
-impl Verb for Inspect {
-    const PAGE: Page = Page {
+impl Subcommand for Inspect {
+    const PAGE: HelpPage = HelpPage {
         path: "snapshot inspect",
         synopsis: "Show a snapshot's metadata and size by record type",
         usage: &["[options] FILE"],
@@ -39,11 +39,11 @@ impl Verb for Inspect {
             "$ consul snapshot inspect -kvdetails -kvdepth 3 backup.snap",
         ],
     };
-    const ARGUMENTS: Arguments = Arguments::Taken;
+    const ARGUMENTS: PositionalArgs = PositionalArgs::Accepted;
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         set.switch(
-            &mut self.by_key,
+            &mut self.kv_details,
             "kvdetails",
             "Also show the space used by KV data, grouped by key prefix.",
         );
@@ -54,14 +54,15 @@ impl Verb for Inspect {
         set.string(&mut self.format, "format", "Output format: pretty (default) or json.");
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         if !["pretty", "json"].contains(&&*self.format) {
             let text =
                 format!("Error outputting enhanced snapshot data: Unknown format: {}", self.format);
             return Err(Failure::new(text));
         }
         let archive = archive(call.environment, &file(call)?)?;
-        let (kinds, keys) = self.counted(&archive).doing("Error extracting snapshot data")?;
+        let (kinds, keys) =
+            self.collect_stats(&archive).context("Error extracting snapshot data")?;
         match &*self.format {
             "json" => {
                 Ok(Report::json(&as_json(archive.meta(), &kinds, &keys), Layout::Indented("   ")))
@@ -73,17 +74,20 @@ impl Verb for Inspect {
 
 /// Count and total size of a group of records.
 #[derive(Clone, Copy, Default)]
-struct Share {
+struct RecordStats {
     count: u64,
     size: u64,
 }
 
 /// Statistics by name, largest first.
-type Shares = Vec<(String, Share)>;
+type NamedStats = Vec<(String, RecordStats)>;
 
 impl Inspect {
     /// Returns the statistics by record type and, with `-kvdetails`, by key prefix.
-    fn counted(&self, archive: &Archive) -> Result<(Shares, Shares), state::ArchiveError> {
+    fn collect_stats(
+        &self,
+        archive: &Archive,
+    ) -> Result<(NamedStats, NamedStats), state::ArchiveError> {
         let (mut kinds, mut keys) = (BTreeMap::new(), BTreeMap::new());
         archive.each_record(|record| {
             add(&mut kinds, record.kind, record.size);
@@ -91,44 +95,45 @@ impl Inspect {
                 add(&mut keys, &prefix, record.size);
             }
         })?;
-        Ok((by_size(kinds), by_size(keys)))
+        Ok((sorted_by_size(kinds), sorted_by_size(keys)))
     }
 
     /// Returns the prefix that a record is grouped under, if it is a selected KV entry.
     fn prefix(&self, record: &Record) -> Option<String> {
-        let key = record.key.as_ref().filter(|key| self.by_key && key.starts_with(&self.filter))?;
+        let key =
+            record.key.as_ref().filter(|key| self.kv_details && key.starts_with(&self.filter))?;
         let depth = usize::try_from(self.depth).unwrap_or_default();
         Some(key.split('/').take(depth).collect::<Vec<_>>().join("/"))
     }
 }
 
-fn add(shares: &mut BTreeMap<String, Share>, name: &str, size: u64) {
-    let share = shares.entry(name.to_owned()).or_default();
-    share.count += 1;
-    share.size += size;
+fn add(stats_by_name: &mut BTreeMap<String, RecordStats>, name: &str, size: u64) {
+    let stats = stats_by_name.entry(name.to_owned()).or_default();
+    stats.count += 1;
+    stats.size += size;
 }
 
-fn by_size(shares: BTreeMap<String, Share>) -> Shares {
-    let mut shares: Shares = shares.into_iter().collect();
-    shares.sort_by_key(|(_, share)| std::cmp::Reverse(share.size));
-    shares
+fn sorted_by_size(stats_by_name: BTreeMap<String, RecordStats>) -> NamedStats {
+    let mut stats_by_name: NamedStats = stats_by_name.into_iter().collect();
+    stats_by_name.sort_by_key(|(_, stats)| std::cmp::Reverse(stats.size));
+    stats_by_name
 }
 
-fn total(shares: &Shares) -> u64 {
-    shares.iter().map(|(_, share)| share.size).sum()
+fn total(stats_by_name: &NamedStats) -> u64 {
+    stats_by_name.iter().map(|(_, stats)| stats.size).sum()
 }
 
-fn as_text(meta: &ArchiveMeta, kinds: &Shares, keys: &Shares) -> String {
-    let head = [
+fn as_text(meta: &ArchiveMeta, kinds: &NamedStats, keys: &NamedStats) -> String {
+    let header = [
         (" ID", meta.id.clone()),
         (" Size", meta.size.to_string()),
         (" Index", meta.index.to_string()),
         (" Term", meta.term.to_string()),
         (" Version", meta.version.to_string()),
     ];
-    let mut text = tab_table(head.map(|(name, value)| vec![name.to_owned(), value]));
-    for (title, shares) in [(" Type", kinds), (" Key Name", keys)] {
-        if title == " Key Name" && shares.is_empty() {
+    let mut text = tab_table(header.map(|(name, value)| vec![name.to_owned(), value]));
+    for (title, stats_by_name) in [(" Type", kinds), (" Key Name", keys)] {
+        if title == " Key Name" && stats_by_name.is_empty() {
             continue;
         }
         let row = |name: &str, count: &str, size: &str| {
@@ -136,20 +141,20 @@ fn as_text(meta: &ArchiveMeta, kinds: &Shares, keys: &Shares) -> String {
         };
         let line = row(" ----", "----", "----");
         let mut rows = vec![row(title, "Count", "Size"), line.clone()];
-        rows.extend(shares.iter().map(|(name, share)| {
-            row(&format!(" {name}"), &share.count.to_string(), &readable(share.size))
+        rows.extend(stats_by_name.iter().map(|(name, stats)| {
+            row(&format!(" {name}"), &stats.count.to_string(), &format_size(stats.size))
         }));
-        rows.extend([line, row(" Total", "", &readable(total(shares)))]);
+        rows.extend([line, row(" Total", "", &format_size(total(stats_by_name)))]);
         text.push_str("\n\n");
         text.push_str(&tab_table(rows));
     }
     text
 }
 
-fn as_json(meta: &ArchiveMeta, kinds: &Shares, keys: &Shares) -> Value {
-    let list = |shares: &Shares| -> Vec<Value> {
-        let row = |(name, share): &(String, Share)| json!({"Name": name, "Sum": share.size, "Count": share.count});
-        shares.iter().map(row).collect()
+fn as_json(meta: &ArchiveMeta, kinds: &NamedStats, keys: &NamedStats) -> Value {
+    let list = |stats_by_name: &NamedStats| -> Vec<Value> {
+        let row = |(name, stats): &(String, RecordStats)| json!({"Name": name, "Sum": stats.size, "Count": stats.count});
+        stats_by_name.iter().map(row).collect()
     };
     json!({
         "Meta": {
@@ -164,7 +169,7 @@ fn as_json(meta: &ArchiveMeta, kinds: &Shares, keys: &Shares) -> Value {
 }
 
 /// Formats a size in the largest fitting unit, with at most one decimal.
-fn readable(size: u64) -> String {
+fn format_size(size: u64) -> String {
     const UNITS: [(&str, u32); 4] = [("TB", 40), ("GB", 30), ("MB", 20), ("KB", 10)];
     match UNITS.iter().find(|(_, bits)| size >> bits > 0) {
         #[allow(clippy::cast_precision_loss, reason = "one decimal is shown")]
@@ -179,11 +184,11 @@ fn readable(size: u64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::readable;
+    use super::format_size;
 
     #[test]
     fn sizes_have_one_decimal_at_most() {
-        let sizes = [0, 344, 1_024, 1_741, 5_120, 3 << 29].map(readable);
+        let sizes = [0, 344, 1_024, 1_741, 5_120, 3 << 29].map(format_size);
         assert_eq!(sizes, ["0", "344B", "1KB", "1.7KB", "5KB", "1.5GB"]);
     }
 }

@@ -2,11 +2,11 @@
 
 use super::{file, source};
 use crate::client::Upload;
-use crate::client::flags::{ClientFlags, Groups};
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
-use crate::help::Page;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Arguments, Call, Verb};
+use crate::help::HelpPage;
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 
 #[derive(Default)]
 pub(crate) struct Restore {
@@ -14,8 +14,8 @@ pub(crate) struct Restore {
     node_grace: String,
 }
 
-impl Verb for Restore {
-    const PAGE: Page = Page {
+impl Subcommand for Restore {
+    const PAGE: HelpPage = HelpPage {
         path: "snapshot restore",
         synopsis: "Restore the cluster state from a snapshot",
         usage: &["[options] FILE"],
@@ -26,23 +26,23 @@ impl Verb for Restore {
             "$ consul snapshot restore backup.snap",
         ],
     };
-    const ARGUMENTS: Arguments = Arguments::Taken;
+    const ARGUMENTS: PositionalArgs = PositionalArgs::Accepted;
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CS);
+        self.http.bind(set, FlagGroups::SERVER);
         let doc = "Time to keep restored nodes whose agents have not joined this cluster, such as \
              72h. Default: 24h.";
         set.string(&mut self.node_grace, "node-grace", doc);
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let (file, size) = source::open(call.environment, &file(call)?)?;
         let client = call.client(&self.http)?;
         let progress = call.environment.console.terminal.start("Uploading snapshot", size);
-        let waiting = "The server is verifying and restoring the snapshot";
+        let done_message = "The server is verifying and restoring the snapshot";
         let request = client.put("/v1/snapshot").query_opt("node-grace", &self.node_grace);
-        let request = request.upload(Upload { file, remaining: size, progress, waiting });
-        let restored = request.send_ok().await.doing("Error restoring snapshot")?;
+        let request = request.upload(Upload { file, remaining: size, progress, done_message });
+        let restored = request.send_ok().await.context("Error restoring snapshot")?;
         let report = Report::text("Restored snapshot");
         // The body lists all warnings, the headers only the first few. Older releases send only the
         // headers.
@@ -50,7 +50,7 @@ impl Verb for Restore {
             return Ok(report.warnings(restored.warnings()));
         }
         let body = String::from_utf8_lossy(&restored.body);
-        let body = body.replace(|letter: char| letter.is_control() && letter != '\n', "\u{fffd}");
+        let body = body.replace(|c: char| c.is_control() && c != '\n', "\u{fffd}");
         Ok(report.warnings(body.lines()))
     }
 }

@@ -6,24 +6,24 @@ use serde_json::Value;
 
 use super::{file, verifier::Verifier};
 use crate::client::Client;
-use crate::client::flags::{ClientFlags, Groups};
+use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
-use crate::help::Page;
+use crate::help::HelpPage;
 use crate::input::reason;
 use crate::output::progress::Terminal;
-use crate::report::{Doing, Failure, Report};
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 use crate::system::interrupt::Interrupt;
 use crate::system::private_file::PrivateFile;
-use crate::verb::{Arguments, Call, Verb};
 
 #[derive(Default)]
 pub(crate) struct Save {
     http: ClientFlags,
-    appended: String,
+    append_filename: String,
 }
 
-impl Verb for Save {
-    const PAGE: Page = Page {
+impl Subcommand for Save {
+    const PAGE: HelpPage = HelpPage {
         path: "snapshot save",
         synopsis: "Save a snapshot of the cluster state",
         usage: &["[options] FILE"],
@@ -36,31 +36,31 @@ impl Verb for Save {
              leader.",
         ],
     };
-    const ARGUMENTS: Arguments = Arguments::Taken;
+    const ARGUMENTS: PositionalArgs = PositionalArgs::Accepted;
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, Groups::CS);
+        self.http.bind(set, FlagGroups::SERVER);
         let doc = "Comma-separated agent attributes to append to the file name: version, dc, node, \
              status.";
-        set.string(&mut self.appended, "append-filename", doc);
+        set.string(&mut self.append_filename, "append-filename", doc);
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
-        let typed = file(call)?;
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
+        let file_arg = file(call)?;
         let client = call.client(&self.http)?;
-        let name = match &*self.appended {
-            "" => typed,
-            appended => extended(&client, &typed, appended).await?,
+        let name = match &*self.append_filename {
+            "" => file_arg,
+            append_filename => extend_file_name(&client, &file_arg, append_filename).await?,
         };
-        let file = writing(&name, PrivateFile::create(&call.environment.path(&name)))?;
+        let file = with_write_context(&name, PrivateFile::create(&call.environment.path(&name)))?;
         // Handle signals only to remove the temporary file. Otherwise keep the default action,
         // since a write to a pipe may block forever.
         let interrupt = file.is_temporary().then(Interrupt::listen).transpose();
-        let interrupt = interrupt.doing("Error saving snapshot")?;
+        let interrupt = interrupt.context("Error saving snapshot")?;
         let saving = save(&client, &name, file, &call.environment.console.terminal);
         let Some(mut interrupt) = interrupt else { return saving.await };
         let interrupted = || Err(Failure::new("Error saving snapshot: interrupted"));
-        interrupt.or(saving).await.unwrap_or_else(interrupted)
+        interrupt.run_until_interrupted(saving).await.unwrap_or_else(interrupted)
     }
 }
 
@@ -73,58 +73,65 @@ async fn save(
 ) -> Result<Report, Failure> {
     let mut progress = terminal.start("Saving snapshot", None);
     let download = client.get("/v1/snapshot").download().await;
-    let mut download = download.doing("Error saving snapshot")?;
+    let mut download = download.context("Error saving snapshot")?;
     let verifier = Verifier::start();
-    while let Some(chunk) = download.next_chunk().await.doing("Error saving snapshot")? {
-        writing(name, file.append(&chunk))?;
+    while let Some(chunk) = download.next_chunk().await.context("Error saving snapshot")? {
+        with_write_context(name, file.append(&chunk))?;
         progress.advance(chunk.len());
         if !verifier.push(chunk).await {
             break;
         }
     }
-    let meta = verifier.finish().await.doing("Error verifying snapshot file")?;
+    let meta = verifier.finish().await.context("Error verifying snapshot file")?;
     let is_stdout = file.is_stdout();
-    writing(name, file.commit())?;
+    with_write_context(name, file.commit())?;
     let index = download.head.index().unwrap_or(meta.index);
     let text = format!("Saved and verified snapshot to index {index}");
     // If the archive goes to stdout, the message must not.
-    let report = if is_stdout { Report::silent().remark(text) } else { Report::text(text) };
+    let report = if is_stdout { Report::silent().notice(text) } else { Report::text(text) };
     Ok(report.warnings(download.head.warnings()))
 }
 
-fn writing<T>(name: &str, result: io::Result<T>) -> Result<T, Failure> {
+fn with_write_context<T>(name: &str, result: io::Result<T>) -> Result<T, Failure> {
     result
         .map_err(|error| format!("{name}: {}", reason(&error)))
-        .doing("Error writing snapshot file")
+        .context("Error writing snapshot file")
 }
 
 /// Inserts the requested agent attributes into the file name, before the extension.
-async fn extended(client: &Client, typed: &str, appended: &str) -> Result<String, Failure> {
-    let own: Value = client
+async fn extend_file_name(
+    client: &Client,
+    file_arg: &str,
+    append_filename: &str,
+) -> Result<String, Failure> {
+    let agent_self: Value = client
         .get("/v1/agent/self")
         .fetch()
         .await
-        .doing("Error connecting to Consul agent and fetching datacenter/version")?;
-    let has = |word: &str| appended.split(',').any(|asked| asked.trim() == word);
-    if let Some(unknown) =
-        appended.split(',').find(|word| !["version", "dc", "node", "status"].contains(&word.trim()))
+        .context("Error connecting to Consul agent and fetching datacenter/version")?;
+    let is_requested =
+        |attribute: &str| append_filename.split(',').any(|requested| requested.trim() == attribute);
+    if let Some(unknown) = append_filename
+        .split(',')
+        .find(|attribute| !["version", "dc", "node", "status"].contains(&attribute.trim()))
     {
         let text = format!(
             "Unknown value of -append-filename: {unknown:?}; use version, dc, node or status"
         );
         return Err(Failure::new(text));
     }
-    let path = Path::new(typed);
+    let path = Path::new(file_arg);
     let mut name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
-    let config = |field: &str| own["Config"][field].as_str().unwrap_or_default();
-    let status = if own["Stats"]["consul"]["leader"] == "true" { "leader" } else { "follower" };
-    for (word, value) in [
+    let config = |field: &str| agent_self["Config"][field].as_str().unwrap_or_default();
+    let status =
+        if agent_self["Stats"]["consul"]["leader"] == "true" { "leader" } else { "follower" };
+    for (attribute, value) in [
         ("version", config("Version")),
         ("dc", config("Datacenter")),
         ("node", config("NodeName")),
         ("status", status),
     ] {
-        if has(word) {
+        if is_requested(attribute) {
             name.push('-');
             // A slash in a node name must not change the directory.
             name.push_str(&value.replace('/', "_"));

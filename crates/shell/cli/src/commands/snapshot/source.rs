@@ -12,7 +12,7 @@ use state::{Archive, ArchiveSource};
 use crate::environment::Environment;
 use crate::input::reason;
 use crate::output::progress::Terminal;
-use crate::report::{Doing, Failure};
+use crate::report::{Failure, ResultExt};
 use crate::system::private_file;
 
 /// Maximum size of `meta.json`, in bytes.
@@ -26,7 +26,7 @@ pub(super) fn open(environment: &Environment, path: &str) -> Result<(File, Optio
     });
     opened
         .map_err(|error| format!("open {path}: {}", reason(&error)))
-        .doing("Error opening snapshot file")
+        .context("Error opening snapshot file")
 }
 
 /// Opens and verifies a snapshot. A raw `state.bin` from a server's data directory is read together
@@ -35,14 +35,14 @@ pub(super) fn archive(environment: &Environment, path: &str) -> Result<Archive, 
     let source = SnapshotFile::new(environment, path)?;
     let opened = match Path::new(path).file_name() {
         Some(name) if name.eq_ignore_ascii_case("state.bin") => {
-            let beside = Path::new(path).with_file_name("meta.json");
-            let (file, mut meta) = (open(environment, &beside.to_string_lossy())?.0, Vec::new());
-            file.take(MAX_META_BYTES).read_to_end(&mut meta).doing("Error reading meta.json")?;
-            Archive::of(&meta, source)
+            let meta_path = Path::new(path).with_file_name("meta.json");
+            let (file, mut meta) = (open(environment, &meta_path.to_string_lossy())?.0, Vec::new());
+            file.take(MAX_META_BYTES).read_to_end(&mut meta).context("Error reading meta.json")?;
+            Archive::from_parts(&meta, source)
         }
         _ => Archive::open(Box::new(source)),
     };
-    opened.doing("Error reading snapshot")
+    opened.context("Error reading snapshot")
 }
 
 struct SnapshotFile {
@@ -60,8 +60,9 @@ impl SnapshotFile {
         let (file, size) = match open(environment, path)? {
             (file, Some(size)) => (file, size),
             (pipe, None) => {
-                let mut pipe = terminal.start("Receiving snapshot", None).reading(pipe);
-                copied(&mut pipe).doing("Error copying snapshot to a temporary file in $TMPDIR")?
+                let mut pipe = terminal.start("Receiving snapshot", None).wrap_reader(pipe);
+                spool_to_temp_file(&mut pipe)
+                    .context("Error copying snapshot to a temporary file in $TMPDIR")?
             }
         };
         Ok(Self { file, size, terminal, label: Cell::new("Verifying snapshot") })
@@ -69,7 +70,7 @@ impl SnapshotFile {
 }
 
 /// Copies a pipe to a temporary file, and returns the file and its size.
-fn copied(pipe: &mut dyn Read) -> io::Result<(File, u64)> {
+fn spool_to_temp_file(pipe: &mut dyn Read) -> io::Result<(File, u64)> {
     let mut copy = private_file::unlinked()?;
     let size = io::copy(&mut pipe.take(state::MAX_ARCHIVE_BYTES + 1), &mut copy)?;
     if size > state::MAX_ARCHIVE_BYTES {
@@ -85,6 +86,6 @@ impl ArchiveSource for SnapshotFile {
     fn open(&self) -> io::Result<Box<dyn Read + '_>> {
         (&self.file).rewind()?;
         let progress = self.terminal.start(self.label.replace("Reading snapshot"), Some(self.size));
-        Ok(Box::new(progress.reading(&self.file)))
+        Ok(Box::new(progress.wrap_reader(&self.file)))
     }
 }

@@ -2,34 +2,34 @@
 
 use std::marker::PhantomData;
 
-use super::details::Details;
-use super::noun::Noun;
+use super::details::TenancyFlags;
+use super::level::TenancyLevel;
 use crate::client::flags::ClientFlags;
 use crate::goflag::FlagSet;
-use crate::help::Page;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Call, Verb};
+use crate::help::HelpPage;
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, Subcommand};
 
 #[derive(Default)]
 pub(crate) struct Create<N> {
     http: ClientFlags,
-    details: Details,
-    noun: PhantomData<N>,
+    details: TenancyFlags,
+    level: PhantomData<N>,
 }
 
-impl<N: Noun> Verb for Create<N> {
-    const PAGE: Page = N::CREATE;
+impl<N: TenancyLevel> Subcommand for Create<N> {
+    const PAGE: HelpPage = N::CREATE;
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, N::GROUPS);
+        self.http.bind(set, N::FLAG_GROUPS);
         self.details.bind::<N>(set);
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let (name, style) = (self.details.name()?, self.details.style()?);
         let client = call.client(&self.http)?;
-        let answer = client.put(N::ONE).json(&self.details.body()).send_ok().await;
-        let doing = format!("Error creating {} \"{name}\"", N::WORD);
-        answer.and_then(|answer| style.one(&answer)).doing(&doing)
+        let response = client.put(N::ITEM_PATH).json(&self.details.body()).send_ok().await;
+        let context = format!("Error creating {} \"{name}\"", N::LABEL);
+        response.and_then(|response| style.render_one(&response)).context(&context)
     }
 }

@@ -2,36 +2,36 @@
 
 use std::marker::PhantomData;
 
-use super::noun::Noun;
+use super::level::TenancyLevel;
 use crate::client::flags::ClientFlags;
 use crate::goflag::FlagSet;
-use crate::help::Page;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Arguments, Call, Verb};
+use crate::help::HelpPage;
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 
 #[derive(Default)]
 pub(crate) struct Delete<N> {
     http: ClientFlags,
-    noun: PhantomData<N>,
+    level: PhantomData<N>,
 }
 
-impl<N: Noun> Verb for Delete<N> {
-    const PAGE: Page = N::DELETE;
-    const ARGUMENTS: Arguments = Arguments::Taken;
+impl<N: TenancyLevel> Subcommand for Delete<N> {
+    const PAGE: HelpPage = N::DELETE;
+    const ARGUMENTS: PositionalArgs = PositionalArgs::Accepted;
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, N::GROUPS);
+        self.http.bind(set, N::FLAG_GROUPS);
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let name = super::name(&call.args)?;
         let client = call.client(&self.http)?;
-        let doing = format!("Error deleting {} \"{name}\"", N::WORD);
-        client.delete(&format!("{}/{name}", N::ONE)).send_ok().await.doing(&doing)?;
-        let mut noun = N::WORD.to_owned();
-        if let Some(first) = noun.get_mut(..1) {
+        let context = format!("Error deleting {} \"{name}\"", N::LABEL);
+        client.delete(&format!("{}/{name}", N::ITEM_PATH)).send_ok().await.context(&context)?;
+        let mut label = N::LABEL.to_owned();
+        if let Some(first) = label.get_mut(..1) {
             first.make_ascii_uppercase();
         }
-        Ok(Report::line(format!("{noun} \"{name}\" deleted successfully")))
+        Ok(Report::line(format!("{label} \"{name}\" deleted successfully")))
     }
 }

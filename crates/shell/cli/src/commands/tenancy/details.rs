@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use super::noun::Noun;
-use super::row::Style;
+use super::level::TenancyLevel;
+use super::row::OutputFormat;
 use crate::goflag::FlagSet;
 use crate::report::Failure;
 
 #[derive(Default)]
-pub(super) struct Details {
+pub(super) struct TenancyFlags {
     name: String,
     description: String,
     pub(super) meta: BTreeMap<String, String>,
@@ -18,17 +18,17 @@ pub(super) struct Details {
     show_meta: bool,
 }
 
-impl Details {
+impl TenancyFlags {
     /// Registers the flags that apply to level `N`.
-    pub(super) fn bind<'a, N: Noun>(&'a mut self, set: &mut FlagSet<'a>) {
+    pub(super) fn bind<'a, N: TenancyLevel>(&'a mut self, set: &mut FlagSet<'a>) {
         set.string(&mut self.name, "name", "(Required) Name of the partition or namespace.");
         set.string(&mut self.description, "description", "Human-readable description.");
-        if N::META {
+        if N::HAS_META {
             let doc = "Metadata for the namespace, as key=value. Can be repeated.";
             set.pairs(&mut self.meta, "meta", doc);
         }
-        set.string(&mut self.format, "format", super::FORMAT);
-        set.switch(&mut self.show_meta, "show-meta", super::SHOW_META);
+        set.string(&mut self.format, "format", super::FORMAT_HELP);
+        set.switch(&mut self.show_meta, "show-meta", super::SHOW_META_HELP);
     }
 
     /// Returns the required `-name` flag.
@@ -39,8 +39,8 @@ impl Details {
         }
     }
 
-    pub(super) fn style(&self) -> Result<Style, Failure> {
-        Style::new(&self.format, self.show_meta)
+    pub(super) fn style(&self) -> Result<OutputFormat, Failure> {
+        OutputFormat::new(&self.format, self.show_meta)
     }
 
     /// Builds the API request body.

@@ -2,38 +2,38 @@
 
 use std::marker::PhantomData;
 
-use super::noun::Noun;
-use super::row::Style;
+use super::level::TenancyLevel;
+use super::row::OutputFormat;
 use crate::client::flags::ClientFlags;
 use crate::goflag::FlagSet;
-use crate::help::Page;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Call, Verb};
+use crate::help::HelpPage;
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, Subcommand};
 
 #[derive(Default)]
 pub(crate) struct List<N> {
     http: ClientFlags,
     format: String,
     show_meta: bool,
-    noun: PhantomData<N>,
+    level: PhantomData<N>,
 }
 
-impl<N: Noun> Verb for List<N> {
-    const PAGE: Page = N::LIST;
+impl<N: TenancyLevel> Subcommand for List<N> {
+    const PAGE: HelpPage = N::LIST;
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, N::GROUPS);
-        set.string(&mut self.format, "format", super::FORMAT);
+        self.http.bind(set, N::FLAG_GROUPS);
+        set.string(&mut self.format, "format", super::FORMAT_HELP);
         // Partitions and namespaces use different names for this flag.
-        let name = if N::META { "meta" } else { "show-meta" };
-        set.switch(&mut self.show_meta, name, super::SHOW_META);
+        let name = if N::HAS_META { "meta" } else { "show-meta" };
+        set.switch(&mut self.show_meta, name, super::SHOW_META_HELP);
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
-        let style = Style::new(&self.format, self.show_meta)?;
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
+        let style = OutputFormat::new(&self.format, self.show_meta)?;
         let client = call.client(&self.http)?;
-        let answer = client.get(N::ALL).send_ok().await;
-        let doing = format!("Error listing {}s", N::WORD);
-        answer.and_then(|answer| style.many(&answer)).doing(&doing)
+        let response = client.get(N::LIST_PATH).send_ok().await;
+        let context = format!("Error listing {}s", N::LABEL);
+        response.and_then(|response| style.render_list(&response)).context(&context)
     }
 }

@@ -2,41 +2,43 @@
 
 use std::marker::PhantomData;
 
-use super::noun::Noun;
-use super::row::Style;
+use super::level::TenancyLevel;
+use super::row::OutputFormat;
 use crate::client::flags::ClientFlags;
 use crate::goflag::FlagSet;
-use crate::help::Page;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Arguments, Call, Verb};
+use crate::help::HelpPage;
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 
 #[derive(Default)]
 pub(crate) struct Read<N> {
     http: ClientFlags,
     format: String,
     meta: bool,
-    noun: PhantomData<N>,
+    level: PhantomData<N>,
 }
 
-impl<N: Noun> Verb for Read<N> {
-    const PAGE: Page = N::READ;
-    const ARGUMENTS: Arguments = Arguments::Taken;
+impl<N: TenancyLevel> Subcommand for Read<N> {
+    const PAGE: HelpPage = N::READ;
+    const ARGUMENTS: PositionalArgs = PositionalArgs::Accepted;
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, N::GROUPS);
-        set.string(&mut self.format, "format", super::FORMAT);
-        set.switch(&mut self.meta, "meta", super::SHOW_META);
+        self.http.bind(set, N::FLAG_GROUPS);
+        set.string(&mut self.format, "format", super::FORMAT_HELP);
+        set.switch(&mut self.meta, "meta", super::SHOW_META_HELP);
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
-        let style = Style::new(&self.format, self.meta)?;
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
+        let style = OutputFormat::new(&self.format, self.meta)?;
         let name = super::name(&call.args)?;
         let client = call.client(&self.http)?;
-        let doing = format!("Error reading {} \"{name}\"", N::WORD);
-        let answer = client.get(&format!("{}/{name}", N::ONE)).send().await;
-        let Some(answer) = answer.and_then(|answer| answer.found()).doing(&doing)? else {
-            return Err(Failure::new(format!("There is no {} \"{name}\"", N::WORD)));
+        let context = format!("Error reading {} \"{name}\"", N::LABEL);
+        let response = client.get(&format!("{}/{name}", N::ITEM_PATH)).send().await;
+        let Some(response) =
+            response.and_then(|response| response.ok_or_not_found()).context(&context)?
+        else {
+            return Err(Failure::new(format!("There is no {} \"{name}\"", N::LABEL)));
         };
-        style.one(&answer).doing(&doing)
+        style.render_one(&response).context(&context)
     }
 }

@@ -12,7 +12,7 @@ use crate::report::{Failure, Report};
 /// A partition or namespace in an API response.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-pub(super) struct Row {
+pub(super) struct TenancyRow {
     pub(super) name: String,
     description: String,
     pub(super) meta: Option<BTreeMap<String, String>>,
@@ -24,48 +24,48 @@ pub(super) struct Row {
 
 /// Output options.
 #[derive(Clone, Copy)]
-pub(super) struct Style {
+pub(super) struct OutputFormat {
     json: bool,
-    indexes: bool,
+    show_indexes: bool,
 }
 
-impl Style {
+impl OutputFormat {
     /// Parses the flags; an empty `format` means the default.
-    pub(super) fn new(format: &str, indexes: bool) -> Result<Self, Failure> {
+    pub(super) fn new(format: &str, show_indexes: bool) -> Result<Self, Failure> {
         match format {
-            "" | "pretty" => Ok(Self { json: false, indexes }),
-            "json" => Ok(Self { json: true, indexes }),
+            "" | "pretty" => Ok(Self { json: false, show_indexes }),
+            "json" => Ok(Self { json: true, show_indexes }),
             other => Err(Failure::new(format!("Unknown format: {other}"))),
         }
     }
 
     /// Renders a single object.
-    pub(super) fn one(self, answer: &Response) -> Result<Report, ClientError> {
+    pub(super) fn render_one(self, response: &Response) -> Result<Report, ClientError> {
         if self.json {
-            return as_json(answer);
+            return as_json(response);
         }
-        let row: Row = answer.json()?;
+        let row: TenancyRow = response.json()?;
         let mut lines = vec![format!("Name: {}", row.name)];
         lines.extend(self.details(&row, !row.description.is_empty()));
         Ok(Report::lines(lines))
     }
 
     /// Renders a list of objects.
-    pub(super) fn many(self, answer: &Response) -> Result<Report, ClientError> {
+    pub(super) fn render_list(self, response: &Response) -> Result<Report, ClientError> {
         if self.json {
-            return as_json(answer);
+            return as_json(response);
         }
         let mut lines = Vec::new();
-        for row in answer.json::<Vec<Row>>()? {
+        for row in response.json::<Vec<TenancyRow>>()? {
             lines.push(format!("{}:", row.name));
             lines.extend(self.details(&row, true).into_iter().map(|line| format!("   {line}")));
         }
         Ok(Report::lines(lines))
     }
 
-    fn details(self, row: &Row, describe: bool) -> Vec<String> {
+    fn details(self, row: &TenancyRow, show_description: bool) -> Vec<String> {
         let mut lines = Vec::new();
-        if describe {
+        if show_description {
             lines.push("Description:".to_owned());
         }
         if !row.description.is_empty() {
@@ -82,7 +82,7 @@ impl Style {
         if let Some(deleted) = &row.deleted_at {
             lines.push(format!("Deleted At: {deleted}"));
         }
-        if self.indexes {
+        if self.show_indexes {
             lines.push(format!("Create Index: {}", row.create_index));
             lines.push(format!("Modify Index: {}", row.modify_index));
         }
@@ -90,7 +90,7 @@ impl Style {
     }
 }
 
-fn as_json(answer: &Response) -> Result<Report, ClientError> {
-    let value: Value = answer.value()?;
+fn as_json(response: &Response) -> Result<Report, ClientError> {
+    let value: Value = response.value()?;
     Ok(Report::json(&value, Layout::Indented("   ")))
 }

@@ -2,30 +2,30 @@
 
 use std::marker::PhantomData;
 
-use super::details::Details;
-use super::noun::Noun;
-use super::row::Row;
+use super::details::TenancyFlags;
+use super::level::TenancyLevel;
+use super::row::TenancyRow;
 use crate::client::flags::ClientFlags;
 use crate::goflag::FlagSet;
-use crate::help::Page;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Call, Verb};
+use crate::help::HelpPage;
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, Subcommand};
 
 #[derive(Default)]
 pub(crate) struct Update<N> {
     http: ClientFlags,
-    details: Details,
+    details: TenancyFlags,
     merge_meta: bool,
-    noun: PhantomData<N>,
+    level: PhantomData<N>,
 }
 
-impl<N: Noun> Verb for Update<N> {
-    const PAGE: Page = N::UPDATE;
+impl<N: TenancyLevel> Subcommand for Update<N> {
+    const PAGE: HelpPage = N::UPDATE;
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, N::GROUPS);
+        self.http.bind(set, N::FLAG_GROUPS);
         self.details.bind::<N>(set);
-        if N::META {
+        if N::HAS_META {
             set.switch(
                 &mut self.merge_meta,
                 "merge-meta",
@@ -34,19 +34,20 @@ impl<N: Noun> Verb for Update<N> {
         }
     }
 
-    async fn run(mut self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(mut self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let (name, style) = (self.details.name()?, self.details.style()?);
         let client = call.client(&self.http)?;
-        let path = format!("{}/{name}", N::ONE);
-        let doing = format!("Error updating {} \"{name}\"", N::WORD);
+        let path = format!("{}/{name}", N::ITEM_PATH);
+        let context = format!("Error updating {} \"{name}\"", N::LABEL);
         if self.merge_meta {
-            let answer = client.get(&path).send_ok().await;
-            let row: Row = answer.and_then(|answer| answer.json()).doing(&doing)?;
+            let response = client.get(&path).send_ok().await;
+            let row: TenancyRow =
+                response.and_then(|response| response.json()).context(&context)?;
             for (key, value) in row.meta.into_iter().flatten() {
                 self.details.meta.entry(key).or_insert(value);
             }
         }
-        let answer = client.put(&path).json(&self.details.body()).send_ok().await;
-        answer.and_then(|answer| style.one(&answer)).doing(&doing)
+        let response = client.put(&path).json(&self.details.body()).send_ok().await;
+        response.and_then(|response| style.render_one(&response)).context(&context)
     }
 }

@@ -5,14 +5,14 @@ use std::marker::PhantomData;
 use serde_json::{Map, Value};
 use syntax::{decoder::is_spelling_of, hcl};
 
-use super::noun::Noun;
-use super::row::Style;
+use super::level::TenancyLevel;
+use super::row::OutputFormat;
 use crate::client::flags::ClientFlags;
 use crate::goflag::FlagSet;
-use crate::help::Page;
+use crate::help::HelpPage;
 use crate::input;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Arguments, Call, Verb};
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 
 /// The API names of a definition's fields.
 const FIELDS: &[&str] = &["Name", "Description", "ACLs", "Meta"];
@@ -22,34 +22,35 @@ pub(crate) struct Write<N> {
     http: ClientFlags,
     format: String,
     show_meta: bool,
-    noun: PhantomData<N>,
+    level: PhantomData<N>,
 }
 
-impl<N: Noun> Verb for Write<N> {
-    const PAGE: Page = N::WRITE;
-    const ARGUMENTS: Arguments = Arguments::Taken;
+impl<N: TenancyLevel> Subcommand for Write<N> {
+    const PAGE: HelpPage = N::WRITE;
+    const ARGUMENTS: PositionalArgs = PositionalArgs::Accepted;
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, N::GROUPS);
-        set.string(&mut self.format, "format", super::FORMAT);
-        set.switch(&mut self.show_meta, "show-meta", super::SHOW_META);
+        self.http.bind(set, N::FLAG_GROUPS);
+        set.string(&mut self.format, "format", super::FORMAT_HELP);
+        set.switch(&mut self.show_meta, "show-meta", super::SHOW_META_HELP);
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
-        let style = Style::new(&self.format, self.show_meta)?;
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
+        let style = OutputFormat::new(&self.format, self.show_meta)?;
         let args = std::mem::take(&mut call.args);
         let [path] = args.as_slice() else {
             return Err(Failure::new("Must specify exactly one file, or - for standard input"));
         };
-        let text = input::text(input::path(call.environment, path)).doing("Failed to load data")?;
-        let reading = format!("Failed to decode {}", N::WORD);
-        let typed = hcl::parse(&text).doing(&reading)?;
-        let body = definition(&typed).doing(&reading)?;
+        let text =
+            input::text(input::path(call.environment, path)).context("Failed to load data")?;
+        let decode_context = format!("Failed to decode {}", N::LABEL);
+        let parsed = hcl::parse(&text).context(&decode_context)?;
+        let body = definition(&parsed).context(&decode_context)?;
         let name = body.get("Name").and_then(Value::as_str).unwrap_or_default().to_owned();
         let client = call.client(&self.http)?;
-        let request = client.put(&format!("{}/{name}", N::ONE)).json(&body.into());
-        let doing = format!("Error writing {} \"{name}\"", N::WORD);
-        request.send_ok().await.and_then(|answer| style.one(&answer)).doing(&doing)
+        let request = client.put(&format!("{}/{name}", N::ITEM_PATH)).json(&body.into());
+        let context = format!("Error writing {} \"{name}\"", N::LABEL);
+        request.send_ok().await.and_then(|response| style.render_one(&response)).context(&context)
     }
 }
 
@@ -63,9 +64,9 @@ enum DefinitionError {
 }
 
 /// Converts a definition to the API's field names, and HCL blocks to objects.
-fn definition(typed: &Value) -> Result<Map<String, Value>, DefinitionError> {
+fn definition(parsed: &Value) -> Result<Map<String, Value>, DefinitionError> {
     let mut body = Map::new();
-    for (key, value) in typed.as_object().into_iter().flatten() {
+    for (key, value) in parsed.as_object().into_iter().flatten() {
         let field = FIELDS.iter().find(|field| is_spelling_of(key, field));
         let field = field.ok_or_else(|| DefinitionError::Unknown(key.clone()))?;
         let value = match hcl::as_object(value) {

@@ -1,13 +1,13 @@
 //! `consul tls ca create`.
 
-use pki::AgentAuthority;
+use pki::AgentCaParams;
 
-use super::pair::Names;
+use super::pair::CertFileNames;
 use super::{lifetime, now, require_name};
 use crate::goflag::FlagSet;
-use crate::help::Page;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Call, Verb};
+use crate::help::HelpPage;
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, Subcommand};
 
 pub(crate) struct CaCreate {
     days: i64,
@@ -15,7 +15,7 @@ pub(crate) struct CaCreate {
     domain: String,
     cluster_id: String,
     common_name: String,
-    additional: Vec<String>,
+    additional_constraints: Vec<String>,
 }
 
 impl Default for CaCreate {
@@ -26,13 +26,13 @@ impl Default for CaCreate {
             domain: "consul".to_owned(),
             cluster_id: String::new(),
             common_name: String::new(),
-            additional: Vec::new(),
+            additional_constraints: Vec::new(),
         }
     }
 }
 
-impl Verb for CaCreate {
-    const PAGE: Page = Page {
+impl Subcommand for CaCreate {
+    const PAGE: HelpPage = HelpPage {
         path: "tls ca create",
         synopsis: "Create a CA for agent certificates",
         usage: &["[options]"],
@@ -58,7 +58,7 @@ impl Verb for CaCreate {
             "Add name constraints that limit the CA to localhost, -domain, and any -additional-name-constraint.",
         );
         set.list(
-            &mut self.additional,
+            &mut self.additional_constraints,
             "additional-name-constraint",
             "Additional domain to permit with -name-constraint. Can be repeated.",
         );
@@ -74,10 +74,10 @@ impl Verb for CaCreate {
         );
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         require_name("domain", &self.domain)?;
-        let names = Names::of(&format!("{}-agent-ca", self.domain));
-        if let Some(name) = names.taken(call.environment) {
+        let names = CertFileNames::from_base(&format!("{}-agent-ca", self.domain));
+        if let Some(name) = names.existing(call.environment) {
             return Err(Failure::new(format!("{name} already exists.")));
         }
         let uri = match self.cluster_id.as_str() {
@@ -86,17 +86,17 @@ impl Verb for CaCreate {
         };
         let mut permitted_domains = Vec::new();
         if self.name_constraint {
-            permitted_domains = self.additional;
+            permitted_domains = self.additional_constraints;
             permitted_domains.extend([self.domain, "localhost".to_owned()]);
         }
-        let wanted = AgentAuthority {
+        let params = AgentCaParams {
             common_name: self.common_name,
             // As in Consul, 0 selects the default lifetime of leaf certificates.
             lifetime: lifetime(if self.days == 0 { 365 } else { self.days })?,
             permitted_domains,
             uri,
         };
-        let pair = pki::new_agent_authority(&wanted, now()).doing("Error creating the CA")?;
+        let pair = pki::new_agent_ca(&params, now()).context("Error creating the CA")?;
         names.write(call.environment, &pair)?;
         Ok(Report::lines([
             format!("==> Saved {}", names.certificate),

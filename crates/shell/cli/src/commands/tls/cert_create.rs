@@ -3,21 +3,21 @@
 use std::net::IpAddr;
 
 use model::Secret;
-use pki::AgentCertificate;
+use pki::AgentCertParams;
 
-use super::pair::Names;
+use super::pair::CertFileNames;
 use super::{lifetime, now, require_name};
 use crate::environment::Environment;
 use crate::goflag::FlagSet;
-use crate::help::Page;
+use crate::help::HelpPage;
 use crate::input::reason;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Call, Verb};
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, Subcommand};
 
 /// Maximum number of certificates with the same base name in a directory.
-const MOST: u32 = 10_000;
+const MAX_CERT_FILES: u32 = 10_000;
 
-const WARNING: &str = "==> WARNING: anyone with a server certificate and its key can act as a server and read \
+const SERVER_CERT_WARNING: &str = "==> WARNING: anyone with a server certificate and its key can act as a server and read \
      all\n    cluster state. Keep them on servers only, and protect them like the CA key.";
 
 pub(crate) struct CertCreate {
@@ -52,8 +52,8 @@ impl Default for CertCreate {
     }
 }
 
-impl Verb for CertCreate {
-    const PAGE: Page = Page {
+impl Subcommand for CertCreate {
+    const PAGE: HelpPage = HelpPage {
         path: "tls cert create",
         synopsis: "Create a certificate for a server, client agent or the CLI",
         usage: &["-server|-client|-cli [options]"],
@@ -109,23 +109,23 @@ impl Verb for CertCreate {
         );
     }
 
-    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let kind = self.kind()?;
-        let wanted = self.wanted(kind)?;
+        let cert_params = self.cert_params(kind)?;
         let base = format!("{}-{kind}-{}", self.datacenter, self.domain);
-        let free = (0..MOST)
-            .map(|number| Names::of(&format!("{base}-{number}")))
-            .find(|names| names.taken(call.environment).is_none());
-        let Some(names) = free else {
+        let available = (0..MAX_CERT_FILES)
+            .map(|number| CertFileNames::from_base(&format!("{base}-{number}")))
+            .find(|names| names.existing(call.environment).is_none());
+        let Some(names) = available else {
             return Err(Failure::new("Could not find a filename that doesn't already exist"));
         };
-        let (ca, key) = (self.file_of(&self.ca), self.file_of(&self.key));
+        let (ca, key) = (self.expand_domain(&self.ca), self.expand_domain(&self.key));
         let authority = read(call.environment, "CA", &ca)?;
         let authority_key = Secret::new(read(call.environment, "CA key", &key)?);
-        let pair = pki::issue_agent_certificate(&authority, &authority_key, &wanted, now())
-            .doing(&format!("Error signing with {ca} and {key}"))?;
+        let pair = pki::issue_agent_certificate(&authority, &authority_key, &cert_params, now())
+            .context(&format!("Error signing with {ca} and {key}"))?;
         names.write(call.environment, &pair)?;
-        let warning = (kind == "server").then(|| WARNING.to_owned());
+        let warning = (kind == "server").then(|| SERVER_CERT_WARNING.to_owned());
         Ok(Report::blocks(warning.into_iter().chain([
             format!("==> Using {ca} and {key}"),
             format!("==> Saved {}", names.certificate),
@@ -136,31 +136,31 @@ impl Verb for CertCreate {
 
 impl CertCreate {
     fn kind(&self) -> Result<&'static str, Failure> {
-        let refused = |text| Err(Failure::new(text));
+        let invalid = |text| Err(Failure::new(text));
         for (file, text) in
             [(&self.ca, "Please provide the ca"), (&self.key, "Please provide the key")]
         {
             if file.is_empty() {
-                return refused(text);
+                return invalid(text);
             }
         }
         let kind = match (self.server, self.client, self.cli) {
             (true, false, false) => "server",
             (false, true, false) => "client",
             (false, false, true) => "cli",
-            _ => return refused("Please provide either -server, -client, or -cli"),
+            _ => return invalid("Please provide either -server, -client, or -cli"),
         };
         if !self.node.is_empty() && kind != "server" {
-            return refused("-node requires -server");
+            return invalid("-node requires -server");
         }
         require_name("dc", &self.datacenter)?;
         require_name("domain", &self.domain)?;
         Ok(kind)
     }
 
-    fn wanted(&self, kind: &str) -> Result<AgentCertificate, Failure> {
+    fn cert_params(&self, kind: &str) -> Result<AgentCertParams, Failure> {
         let name = format!("{kind}.{}.{}", self.datacenter, self.domain);
-        let given = |list: &[String]| -> Vec<String> {
+        let non_empty = |list: &[String]| -> Vec<String> {
             let trimmed = list.iter().map(|item| item.trim().to_owned());
             trimmed.filter(|item| !item.is_empty()).collect()
         };
@@ -169,10 +169,10 @@ impl CertCreate {
         let for_agents = kind != "cli";
         let (mut dns_names, mut addresses) = (Vec::new(), Vec::new());
         if for_agents {
-            dns_names = given(&self.dns_names);
-            for typed in given(&self.addresses) {
-                let address: IpAddr = typed.parse().map_err(|_| {
-                    Failure::new(format!("-additional-ipaddress {typed:?} is not an IP address"))
+            dns_names = non_empty(&self.dns_names);
+            for text in non_empty(&self.addresses) {
+                let address: IpAddr = text.parse().map_err(|_| {
+                    Failure::new(format!("-additional-ipaddress {text:?} is not an IP address"))
                 })?;
                 addresses.push(address);
             }
@@ -183,21 +183,21 @@ impl CertCreate {
         }
         dns_names.extend([name.clone(), "localhost".to_owned()]);
         let lifetime = lifetime(self.days)?;
-        Ok(AgentCertificate { common_name: name, dns_names, addresses, lifetime, for_agents })
+        Ok(AgentCertParams { common_name: name, dns_names, addresses, lifetime, for_agents })
     }
 
     /// Substitutes the domain for `#DOMAIN#` in a path.
-    fn file_of(&self, path: &str) -> String {
+    fn expand_domain(&self, path: &str) -> String {
         path.replacen("#DOMAIN#", &self.domain, 1)
     }
 }
 
 fn read(environment: &Environment, what: &str, path: &str) -> Result<String, Failure> {
     std::fs::read_to_string(environment.path(path)).map_err(|error| {
-        let advice = match error.kind() {
+        let hint = match error.kind() {
             std::io::ErrorKind::NotFound => "; create one with `consul tls ca create`",
             _ => "",
         };
-        Failure::new(format!("Error reading {what}: open {path}: {}{advice}", reason(&error)))
+        Failure::new(format!("Error reading {what}: open {path}: {}{hint}", reason(&error)))
     })
 }

@@ -5,33 +5,37 @@ use std::io::{ErrorKind, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
-use pki::AgentPair;
+use pki::CertAndKey;
 
 use crate::environment::Environment;
 use crate::input::reason;
 use crate::report::Failure;
 
 /// File names of a certificate and its key.
-pub(super) struct Names {
+pub(super) struct CertFileNames {
     pub(super) certificate: String,
     pub(super) key: String,
 }
 
-impl Names {
+impl CertFileNames {
     /// Returns `BASE.pem` and `BASE-key.pem`.
-    pub(super) fn of(base: &str) -> Self {
+    pub(super) fn from_base(base: &str) -> Self {
         Self { certificate: format!("{base}.pem"), key: format!("{base}-key.pem") }
     }
 
     /// Returns the name of the first file that already exists, if any.
-    pub(super) fn taken(&self, environment: &Environment) -> Option<&str> {
+    pub(super) fn existing(&self, environment: &Environment) -> Option<&str> {
         // A dangling symlink also counts as existing.
         let exists = |name: &&str| environment.path(name).symlink_metadata().is_ok();
         [self.certificate.as_str(), self.key.as_str()].into_iter().find(exists)
     }
 
     /// Writes both files or neither. The key is readable only by its owner.
-    pub(super) fn write(&self, environment: &Environment, pair: &AgentPair) -> Result<(), Failure> {
+    pub(super) fn write(
+        &self,
+        environment: &Environment,
+        pair: &CertAndKey,
+    ) -> Result<(), Failure> {
         let certificate = environment.path(&self.certificate);
         let key = environment.path(&self.key);
         create(&key, &self.key, 0o600, pair.private_key.expose())?;
@@ -43,15 +47,15 @@ impl Names {
 }
 
 fn create(path: &Path, name: &str, mode: u32, text: &str) -> Result<(), Failure> {
-    let failed = |error: &std::io::Error| match error.kind() {
+    let write_error = |error: &std::io::Error| match error.kind() {
         ErrorKind::AlreadyExists => Failure::new(format!("{name} already exists.")),
         _ => Failure::new(format!("Error writing {name}: {}", reason(error))),
     };
     let mut options = OpenOptions::new();
     let file = options.write(true).create_new(true).mode(mode).open(path);
-    let mut file: File = file.map_err(|error| failed(&error))?;
+    let mut file: File = file.map_err(|error| write_error(&error))?;
     file.write_all(text.as_bytes()).and_then(|()| file.sync_all()).map_err(|error| {
         drop(std::fs::remove_file(path));
-        failed(&error)
+        write_error(&error)
     })
 }

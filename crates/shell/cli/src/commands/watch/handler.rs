@@ -9,7 +9,7 @@ use tokio::process::{Child, Command};
 
 use crate::environment::Environment;
 use crate::output::go_json::{self, Layout};
-use crate::report::{Doing, Failure};
+use crate::report::{Failure, ResultExt};
 use crate::system::process_tree::descendants;
 
 /// The handler's command line.
@@ -20,32 +20,32 @@ pub(super) struct Handler {
 
 impl Handler {
     /// Returns `None` if no handler was given.
-    pub(super) fn new(shell: bool, words: &[String], environment: &Environment) -> Option<Self> {
-        let (program, arguments) = words.split_first()?;
+    pub(super) fn new(shell: bool, args: &[String], environment: &Environment) -> Option<Self> {
+        let (program, arguments) = args.split_first()?;
         Some(if shell {
             let program = environment.variable("SHELL").unwrap_or("/bin/sh").to_owned();
-            Self { program, arguments: vec!["-c".to_owned(), words.join(" ")] }
+            Self { program, arguments: vec!["-c".to_owned(), args.join(" ")] }
         } else {
             Self { program: program.clone(), arguments: arguments.to_vec() }
         })
     }
 
-    /// Runs the handler with `answer` as JSON on its standard input, and waits for it to exit.
-    pub(super) async fn run(&self, index: u64, answer: &Value) -> Result<(), Failure> {
+    /// Runs the handler with `data` as JSON on its standard input, and waits for it to exit.
+    pub(super) async fn run(&self, index: u64, data: &Value) -> Result<(), Failure> {
         let child = Command::new(&self.program)
             .args(&self.arguments)
             .env("CONSUL_INDEX", index.to_string())
             .stdin(Stdio::piped())
             .spawn()
-            .doing("Error starting handler")?;
-        let mut running = Running(child);
-        let mut text = go_json::to_text(answer, Layout::Compact);
+            .context("Error starting handler")?;
+        let mut running = TerminateOnDrop(child);
+        let mut text = go_json::to_text(data, Layout::Compact);
         text.push('\n');
         if let Some(mut stdin) = running.0.stdin.take() {
             // A handler need not read its input.
             drop(stdin.write_all(text.as_bytes()).await);
         }
-        let status = running.0.wait().await.doing("Error executing handler")?;
+        let status = running.0.wait().await.context("Error executing handler")?;
         match status.code() {
             Some(0) => Ok(()),
             Some(code) => Err(Failure::new(format!("Error executing handler: exit status {code}"))),
@@ -55,16 +55,16 @@ impl Handler {
 }
 
 /// Guard that sends SIGTERM to the handler and its descendants if the watch stops first.
-struct Running(Child);
+struct TerminateOnDrop(Child);
 
-impl Drop for Running {
+impl Drop for TerminateOnDrop {
     fn drop(&mut self) {
         let pid = self.0.id().and_then(|pid| i32::try_from(pid).ok()).and_then(Pid::from_raw);
         if let Some(pid) = pid {
             // List descendants before signaling: once orphaned, they cannot be traced to the
             // handler.
-            let started = descendants(pid).into_iter().map(|process| process.id);
-            for pid in [pid].into_iter().chain(started) {
+            let descendant_ids = descendants(pid).into_iter().map(|process| process.id);
+            for pid in [pid].into_iter().chain(descendant_ids) {
                 // It may already have exited.
                 let _ = kill_process(pid, Signal::TERM);
             }
@@ -78,11 +78,11 @@ mod tests {
     use crate::environment::Environment;
     use serde_json::json;
 
-    fn run(shell: bool, words: &[&str]) -> Result<(), String> {
-        let words: Vec<String> = words.iter().map(|word| (*word).to_owned()).collect();
-        let mut environment = Environment::of_process();
+    fn run(shell: bool, args: &[&str]) -> Result<(), String> {
+        let args: Vec<String> = args.iter().map(|word| (*word).to_owned()).collect();
+        let mut environment = Environment::from_process();
         environment.variables.clear();
-        let handler = Handler::new(shell, &words, &environment).unwrap();
+        let handler = Handler::new(shell, &args, &environment).unwrap();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(handler.run(7, &json!({ "a": 1 }))).map_err(|error| error.to_string())
     }

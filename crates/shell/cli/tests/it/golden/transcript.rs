@@ -87,9 +87,9 @@ fn blocks(text: &str) -> Vec<String> {
     let mut blocks: Vec<String> = Vec::new();
     let mut lines = text.lines().peekable();
     while let Some(line) = lines.next() {
-        let is_remark =
+        let is_comment =
             line.starts_with("# ") && lines.peek().is_some_and(|next| next.starts_with(">>> "));
-        if is_remark {
+        if is_comment {
             continue;
         }
         if line.starts_with(">>> ") {
@@ -105,10 +105,10 @@ fn blocks(text: &str) -> Vec<String> {
 fn step(chapter: &str, block: &str) -> Step {
     let (head, rest) = block.split_once("\n<<< ").unwrap();
     let head = head.lines().next().unwrap().strip_prefix(">>> ").unwrap();
-    let (agent, what) = head.split_once(' ').unwrap();
+    let (agent, action) = head.split_once(' ').unwrap();
     let (chapter, agent) = (chapter.to_owned(), agent.to_owned());
     let (status, rest) = rest.split_once('\n').unwrap();
-    if let Some(line) = what.strip_prefix("$ consul ") {
+    if let Some(line) = action.strip_prefix("$ consul ") {
         let rest = rest.strip_prefix("--- stdout\n").unwrap();
         let (stdout, stderr) = rest.split_once("--- stderr\n").unwrap();
         return Step::Command(Command {
@@ -121,7 +121,7 @@ fn step(chapter: &str, block: &str) -> Step {
             stderr: stderr.strip_suffix('\n').unwrap_or(stderr).to_owned(),
         });
     }
-    let (method, path) = what.split_once(' ').unwrap();
+    let (method, path) = action.split_once(' ').unwrap();
     assert_eq!(method, "GET", "only reads are kept in tests/data");
     Step::Request(Request {
         chapter,

@@ -24,18 +24,18 @@ fn service() -> NodeService {
     .unwrap()
 }
 
-fn is(expression: &str, row: &impl serde::Serialize, fields: &'static [Field]) -> bool {
+fn matches(expression: &str, row: &impl serde::Serialize, fields: &'static [Field]) -> bool {
     Filter::new(expression, fields).unwrap().matches(&serde_json::to_value(row).unwrap())
 }
 
 #[test]
 fn selectors_use_json_field_names() {
-    assert!(is("Node == `web-1` and Meta.rack == 7", &node(), NODE));
-    assert!(is(r#"v1 in Tags and Meta["a b"] == c and Port == 80"#, &service(), NODE_SERVICE));
+    assert!(matches("Node == `web-1` and Meta.rack == 7", &node(), NODE));
+    assert!(matches(r#"v1 in Tags and Meta["a b"] == c and Port == 80"#, &service(), NODE_SERVICE));
     let row = ServiceNode::new(&node(), &service());
-    assert!(is("NodeMeta.rack == 7 and ServiceConnect.Native == true", &row, SERVICE_NODE));
-    assert!(is("ServiceProxy.Upstreams.DestinationPeer == east", &row, SERVICE_NODE));
-    assert!(!is("ServiceName == api", &row, SERVICE_NODE));
+    assert!(matches("NodeMeta.rack == 7 and ServiceConnect.Native == true", &row, SERVICE_NODE));
+    assert!(matches("ServiceProxy.Upstreams.DestinationPeer == east", &row, SERVICE_NODE));
+    assert!(!matches("ServiceName == api", &row, SERVICE_NODE));
 }
 
 #[test]
@@ -47,9 +47,9 @@ fn selectors_match_any_check_in_list() {
         service: Arc::new(service()),
         checks: vec![Arc::new(check)],
     };
-    assert!(is("Checks.Status == passing", &row, CHECK_SERVICE_NODE));
-    assert!(is("Node.Meta.rack == 7 and Service.Kind != `x`", &row, CHECK_SERVICE_NODE));
-    assert!(!is("Checks.Status == critical", &row, CHECK_SERVICE_NODE));
+    assert!(matches("Checks.Status == passing", &row, CHECK_SERVICE_NODE));
+    assert!(matches("Node.Meta.rack == 7 and Service.Kind != `x`", &row, CHECK_SERVICE_NODE));
+    assert!(!matches("Checks.Status == critical", &row, CHECK_SERVICE_NODE));
 }
 
 #[test]
@@ -59,25 +59,25 @@ fn rejects_unknown_selector() {
 }
 
 /// Asserts that the JSON fields of `row` are exactly those in `table` plus the excluded ones.
-fn is_complete(row: &impl serde::Serialize, table: &[Field], unnamed: &[&str]) {
-    let mut named: Vec<&str> = table.iter().map(|field| field.name).collect();
-    named.extend(unnamed);
-    named.sort_unstable();
-    let mut found = json_names(row);
-    found.sort_unstable();
-    assert_eq!(found, named);
+fn assert_complete(row: &impl serde::Serialize, table: &[Field], excluded: &[&str]) {
+    let mut expected: Vec<&str> = table.iter().map(|field| field.name).collect();
+    expected.extend(excluded);
+    expected.sort_unstable();
+    let mut actual = json_names(row);
+    actual.sort_unstable();
+    assert_eq!(actual, expected);
 }
 
 #[test]
 fn tables_cover_all_serialized_fields() {
     // Consul cannot filter by these either.
-    const UNNAMED: [&str; 3] = ["CreateIndex", "ModifyIndex", "Locality"];
+    const EXCLUDED: [&str; 3] = ["CreateIndex", "ModifyIndex", "Locality"];
     let (node, service) = (node(), service());
-    is_complete(&node, NODE, &UNNAMED);
-    is_complete(&service, NODE_SERVICE, &[&UNNAMED[..], &["Ports"]].concat());
-    is_complete(&service.proxy, PROXY, &["Config"]);
-    is_complete(&HealthCheck::new("n".into(), "c".into()), HEALTH_CHECK, &UNNAMED[..2]);
-    is_complete(
+    assert_complete(&node, NODE, &EXCLUDED);
+    assert_complete(&service, NODE_SERVICE, &[&EXCLUDED[..], &["Ports"]].concat());
+    assert_complete(&service.proxy, PROXY, &["Config"]);
+    assert_complete(&HealthCheck::new("n".into(), "c".into()), HEALTH_CHECK, &EXCLUDED[..2]);
+    assert_complete(
         &ServiceNode::new(&node, &service),
         SERVICE_NODE,
         &["CreateIndex", "ModifyIndex", "ServiceLocality", "ServicePorts"],

@@ -16,26 +16,26 @@ use syntax::{
 };
 
 /// Response-only fields common to all ACL objects.
-const ANSWERED: [&str; 3] = ["Hash", "CreateIndex", "ModifyIndex"];
+const RESPONSE_ONLY_FIELDS: [&str; 3] = ["Hash", "CreateIndex", "ModifyIndex"];
 
 /// An object with the partition and namespace given in its body.
 #[derive(Debug)]
-pub(crate) struct Placed<T> {
+pub(crate) struct WithTenancy<T> {
     pub(crate) object: T,
     pub(crate) partition: Str,
     pub(crate) namespace: Str,
 }
 
-impl<T> Placed<T> {
+impl<T> WithTenancy<T> {
     fn read(fields: &mut Fields<'_, '_>, read: impl FnOnce(&mut Fields<'_, '_>) -> T) -> Self {
-        fields.ignore(&ANSWERED);
+        fields.ignore(&RESPONSE_ONLY_FIELDS);
         let object = read(fields);
         Self { object, partition: fields.text("Partition"), namespace: fields.text("Namespace") }
     }
 }
 
-pub(crate) fn policy(fields: &mut Fields<'_, '_>) -> Placed<Policy> {
-    Placed::read(fields, |fields| Policy {
+pub(crate) fn policy(fields: &mut Fields<'_, '_>) -> WithTenancy<Policy> {
+    WithTenancy::read(fields, |fields| Policy {
         id: fields.text("ID"),
         name: fields.text("Name"),
         description: fields.text("Description"),
@@ -45,8 +45,8 @@ pub(crate) fn policy(fields: &mut Fields<'_, '_>) -> Placed<Policy> {
     })
 }
 
-pub(crate) fn role(fields: &mut Fields<'_, '_>) -> Placed<Role> {
-    Placed::read(fields, |fields| Role {
+pub(crate) fn role(fields: &mut Fields<'_, '_>) -> WithTenancy<Role> {
+    WithTenancy::read(fields, |fields| Role {
         id: fields.text("ID"),
         name: fields.text("Name"),
         description: fields.text("Description"),
@@ -60,7 +60,7 @@ pub(crate) fn role(fields: &mut Fields<'_, '_>) -> Placed<Role> {
 pub(crate) struct TokenBody {
     pub(crate) token: Token,
     pub(crate) ttl: GoDuration,
-    end: Str,
+    expiration: Str,
 }
 
 impl TokenBody {
@@ -68,21 +68,21 @@ impl TokenBody {
     ///
     /// # Errors
     /// Fails if the expiration time is not in RFC 3339 format.
-    pub(crate) fn ending(self) -> Result<(Token, GoDuration), String> {
+    pub(crate) fn with_expiration(self) -> Result<(Token, GoDuration), String> {
         // Go's zero time means no expiration.
-        let end = match &*self.end {
+        let expiration = match &*self.expiration {
             "" | "0001-01-01T00:00:00Z" => None,
             text => Some(gotime::parse_rfc3339(text).map_err(|error| error.to_string())?),
         };
-        Ok((Token { expiration_time: end.map(Timestamp), ..self.token }, self.ttl))
+        Ok((Token { expiration_time: expiration.map(Timestamp), ..self.token }, self.ttl))
     }
 }
 
-pub(crate) fn token(fields: &mut Fields<'_, '_>) -> Placed<TokenBody> {
+pub(crate) fn token(fields: &mut Fields<'_, '_>) -> WithTenancy<TokenBody> {
     // An unset shell variable must not produce a token that never expires.
     fields.reject_empty("ExpirationTTL");
     fields.reject_empty("ExpirationTime");
-    Placed::read(fields, |fields| {
+    WithTenancy::read(fields, |fields| {
         fields.ignore(&["CreateTime", "AuthMethodNamespace"]);
         let secret = Secret::new(fields.text("SecretID").to_string());
         let token = Token::new(&Tenancy::default(), fields.text("AccessorID"), secret);
@@ -97,14 +97,14 @@ pub(crate) fn token(fields: &mut Fields<'_, '_>) -> Placed<TokenBody> {
                 ..token
             },
             ttl: fields.duration("ExpirationTTL").unwrap_or_default(),
-            end: fields.text("ExpirationTime"),
+            expiration: fields.text("ExpirationTime"),
         }
     })
 }
 
-pub(crate) fn auth_method(fields: &mut Fields<'_, '_>) -> Placed<AuthMethod> {
+pub(crate) fn auth_method(fields: &mut Fields<'_, '_>) -> WithTenancy<AuthMethod> {
     fields.reject_empty("MaxTokenTTL");
-    Placed::read(fields, |fields| AuthMethod {
+    WithTenancy::read(fields, |fields| AuthMethod {
         name: fields.text("Name"),
         kind: fields.text("Type"),
         display_name: fields.text("DisplayName"),
@@ -117,8 +117,8 @@ pub(crate) fn auth_method(fields: &mut Fields<'_, '_>) -> Placed<AuthMethod> {
     })
 }
 
-pub(crate) fn binding_rule(fields: &mut Fields<'_, '_>) -> Placed<BindingRule> {
-    Placed::read(fields, |fields| BindingRule {
+pub(crate) fn binding_rule(fields: &mut Fields<'_, '_>) -> WithTenancy<BindingRule> {
+    WithTenancy::read(fields, |fields| BindingRule {
         id: fields.text("ID"),
         description: fields.text("Description"),
         auth_method: fields.text("AuthMethod"),
@@ -157,11 +157,11 @@ fn links(fields: &mut Fields<'_, '_>, name: &'static str) -> Vec<Link> {
 /// Reads template variables, ignoring unknown ones.
 fn variables(fields: &mut Fields<'_, '_>, name: &'static str) -> Option<TemplateVariables> {
     let (_, value) = fields.take(name)?;
-    Some(variables_of(value))
+    Some(parse_variables(value))
 }
 
 /// Extracts the template variables from a JSON object.
-pub(crate) fn variables_of(value: &Value) -> TemplateVariables {
+pub(crate) fn parse_variables(value: &Value) -> TemplateVariables {
     let mut pairs = value.as_object().into_iter().flatten();
     let name = pairs.find(|(key, _)| is_spelling_of(key, "Name")).map(|(_, value)| value);
     TemplateVariables { name: name.and_then(Value::as_str).unwrap_or_default().into() }

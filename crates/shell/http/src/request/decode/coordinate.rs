@@ -4,8 +4,8 @@ use model::{NodeCoordinate, Str, coordinate::Coordinate};
 use syntax::decoder::Fields;
 
 use crate::{
-    error::Failure,
-    request::{read_options::require_own, tenancy::InBody},
+    error::HttpError,
+    request::{read_options::require_local_datacenter, tenancy::BodyTenancy},
 };
 
 /// A node's network coordinate, as submitted by a client.
@@ -40,15 +40,16 @@ fn coordinate(fields: &mut Fields<'_, '_>) -> Coordinate {
 
 impl Body {
     /// Validates the body and resolves its partition.
-    pub(crate) fn accept(
+    pub(crate) fn validate(
         self,
         datacenter: &str,
-        partition: impl FnOnce(InBody<'_>) -> Result<Str, Failure>,
-    ) -> Result<NodeCoordinate, Failure> {
-        let Self { datacenter: named, partition: within, node, segment, coord } = self;
-        require_own(&named, datacenter)?;
-        coord.validate().map_err(|error| Failure::internal(error.to_string()))?;
-        let partition = partition(InBody::new(&within, ""))?;
+        partition: impl FnOnce(BodyTenancy<'_>) -> Result<Str, HttpError>,
+    ) -> Result<NodeCoordinate, HttpError> {
+        let Self { datacenter: body_datacenter, partition: body_partition, node, segment, coord } =
+            self;
+        require_local_datacenter(&body_datacenter, datacenter)?;
+        coord.validate().map_err(|error| HttpError::internal(error.to_string()))?;
+        let partition = partition(BodyTenancy::new(&body_partition, ""))?;
         Ok(NodeCoordinate { node, segment, partition, coord })
     }
 }

@@ -3,12 +3,12 @@
 use model::{Scope, Str, Tenancy, catalog::Deregistration};
 use syntax::decoder::Fields;
 
-use super::Place;
-use crate::{error::Failure, request::tenancy::InBody};
+use super::CatalogTarget;
+use crate::{error::HttpError, request::tenancy::BodyTenancy};
 
 #[derive(Debug)]
 pub(crate) struct Body {
-    place: Place,
+    target: CatalogTarget,
     node: Str,
     service_id: Str,
     check_id: Str,
@@ -18,7 +18,7 @@ pub(crate) fn read(fields: &mut Fields<'_, '_>) -> Body {
     // Clients also send the node's address, which Consul ignores.
     fields.ignore(&["Address"]);
     Body {
-        place: Place::read(fields),
+        target: CatalogTarget::read(fields),
         node: fields.text("Node"),
         service_id: fields.text("ServiceID"),
         check_id: fields.text("CheckID"),
@@ -28,16 +28,16 @@ pub(crate) fn read(fields: &mut Fields<'_, '_>) -> Body {
 impl Body {
     /// Validates the body and builds the deregistration. Imported data cannot be removed. `tenancy`
     /// resolves the partition and namespace from the body and the rest of the request.
-    pub(crate) fn accept(
+    pub(crate) fn validate(
         self,
         datacenter: &str,
-        tenancy: impl FnOnce(&[InBody<'_>]) -> Result<Tenancy, Failure>,
-    ) -> Result<Deregistration, Failure> {
-        self.place.require_ours("deregister", datacenter)?;
+        tenancy: impl FnOnce(&[BodyTenancy<'_>]) -> Result<Tenancy, HttpError>,
+    ) -> Result<Deregistration, HttpError> {
+        self.target.require_local("deregister", datacenter)?;
         if self.node.is_empty() {
-            return Err(Failure::internal("Must provide node"));
+            return Err(HttpError::internal("Must provide node"));
         }
-        let Tenancy { partition, namespace } = tenancy(&[self.place.names()])?;
+        let Tenancy { partition, namespace } = tenancy(&[self.target.tenancy()])?;
         Ok(Deregistration {
             scope: Scope::local(&partition),
             node: self.node,

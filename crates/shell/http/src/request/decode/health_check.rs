@@ -57,16 +57,16 @@ fn read_definition(fields: &mut Fields<'_, '_>) -> Map<String, Value> {
         put_text(&mut definition, fields, name);
     }
     put_flag(&mut definition, fields, "H2PingUseTLS");
-    for (name, of_the_go_client) in [
+    for (name, go_client_name) in [
         ("Interval", "IntervalDuration"),
         ("Timeout", "TimeoutDuration"),
         ("DeregisterCriticalServiceAfter", "DeregisterCriticalServiceAfterDuration"),
         ("TTL", "TTLDuration"),
     ] {
-        let span = fields.duration(name);
-        let other = fields.duration(of_the_go_client);
-        if let Some(span) = span.or(other).filter(|span| span.0 != 0) {
-            definition.insert(name.to_owned(), Value::from(span.to_string()));
+        let duration = fields.duration(name);
+        let other = fields.duration(go_client_name);
+        if let Some(duration) = duration.or(other).filter(|duration| duration.0 != 0) {
+            definition.insert(name.to_owned(), Value::from(duration.to_string()));
         }
     }
     let script: Vec<String> = fields.texts("ScriptArgs").iter().map(ToString::to_string).collect();

@@ -9,7 +9,7 @@ use model::{
 use serde_json::{Map, Value};
 use syntax::decoder::Fields;
 
-use crate::{error::Failure, request::tenancy::Place};
+use crate::{error::HttpError, request::tenancy::NameSource};
 
 /// An intention as submitted by a client.
 #[derive(Debug)]
@@ -23,8 +23,8 @@ pub(crate) struct Body {
     pub(crate) has_jwt: bool,
     /// The remaining fields, under their config entry names.
     rest: Map<String, Value>,
-    source_place: (Str, Str),
-    destination_place: (Str, Str),
+    source_tenancy: (Str, Str),
+    destination_tenancy: (Str, Str),
 }
 
 pub(crate) fn read(fields: &mut Fields<'_, '_>) -> Body {
@@ -35,7 +35,7 @@ pub(crate) fn read(fields: &mut Fields<'_, '_>) -> Body {
         .take("JWT")
         .is_some_and(|(_, jwt)| jwt.as_object().is_none_or(|jwt| !jwt.is_empty()));
     let mut rest = Map::new();
-    for (name, written) in [
+    for (name, entry_key) in [
         ("Action", "Action"),
         ("Description", "Description"),
         ("SourceType", "Type"),
@@ -43,7 +43,7 @@ pub(crate) fn read(fields: &mut Fields<'_, '_>) -> Body {
     ] {
         let text = fields.text(name);
         if !text.is_empty() {
-            rest.insert(written.to_owned(), Value::from(&*text));
+            rest.insert(entry_key.to_owned(), Value::from(&*text));
         }
     }
     if let Some((_, permissions)) = fields.take("Permissions").filter(|(_, value)| !value.is_null())
@@ -57,32 +57,39 @@ pub(crate) fn read(fields: &mut Fields<'_, '_>) -> Body {
         meta: fields.text_map("Meta"),
         has_jwt,
         rest,
-        source_place: (fields.text("SourcePartition"), fields.text("SourceNS")),
-        destination_place: (fields.text("DestinationPartition"), fields.text("DestinationNS")),
+        source_tenancy: (fields.text("SourcePartition"), fields.text("SourceNS")),
+        destination_tenancy: (fields.text("DestinationPartition"), fields.text("DestinationNS")),
     }
 }
 
 impl Body {
     /// Returns the source's partition and namespace, each with the body field it came from.
-    pub(crate) fn source_parts(&self) -> [(Place, &str); 2] {
-        let (partition, namespace) = &self.source_place;
-        [(Place::Body("SourcePartition"), partition), (Place::Body("SourceNS"), namespace)]
+    pub(crate) fn source_parts(&self) -> [(NameSource, &str); 2] {
+        let (partition, namespace) = &self.source_tenancy;
+        [
+            (NameSource::Body("SourcePartition"), partition),
+            (NameSource::Body("SourceNS"), namespace),
+        ]
     }
 
     /// Returns the destination's partition and namespace, each with the body field it came from.
-    pub(crate) fn destination_parts(&self) -> [(Place, &str); 2] {
-        let (partition, namespace) = &self.destination_place;
+    pub(crate) fn destination_parts(&self) -> [(NameSource, &str); 2] {
+        let (partition, namespace) = &self.destination_tenancy;
         [
-            (Place::Body("DestinationPartition"), partition),
-            (Place::Body("DestinationNS"), namespace),
+            (NameSource::Body("DestinationPartition"), partition),
+            (NameSource::Body("DestinationNS"), namespace),
         ]
     }
 
     /// Rejects a body whose peer or tenancy contradicts the URL.
-    pub(crate) fn agree(&self, caller: &Caller, destination: &Service) -> Result<(), Failure> {
+    pub(crate) fn require_matches_url(
+        &self,
+        caller: &Caller,
+        destination: &Service,
+    ) -> Result<(), HttpError> {
         let (source, destination) = (&caller.service.tenancy, &destination.tenancy);
-        let (source_partition, source_namespace) = &self.source_place;
-        let (destination_partition, destination_namespace) = &self.destination_place;
+        let (source_partition, source_namespace) = &self.source_tenancy;
+        let (destination_partition, destination_namespace) = &self.destination_tenancy;
         for (key, written, asked) in [
             ("SourcePeer", &self.peer, &caller.peer),
             ("SourcePartition", source_partition, &source.partition),
@@ -93,14 +100,14 @@ impl Body {
             if !written.is_empty() && !written.eq_ignore_ascii_case(asked) {
                 let text =
                     format!("{key} of the body is {written:?}, but that of the URL {asked:?}");
-                return Err(Failure::bad_request(text));
+                return Err(HttpError::bad_request(text));
             }
         }
         Ok(())
     }
 
     /// Builds a `service-intentions` config entry with this intention as its only source.
-    pub(crate) fn entry(&self, caller: &Caller) -> Value {
+    pub(crate) fn to_config_entry(&self, caller: &Caller) -> Value {
         let Caller { peer, service: Service { name, tenancy } } = caller;
         let mut source = self.rest.clone();
         let mut set = |key: &str, value: &str| source.insert(key.to_owned(), Value::from(value));

@@ -2,7 +2,7 @@
 
 use model::{
     PreparedQuery, Secret, Str,
-    prepared_query::{Failover, FailoverTarget, QueryDns, QueryTemplate, WantedService},
+    prepared_query::{Failover, FailoverTarget, PreparedQueryService, QueryDns, QueryTemplate},
 };
 use syntax::{decoder::Fields, lazy_pattern::LazyPattern};
 
@@ -17,7 +17,7 @@ pub(crate) fn read(fields: &mut Fields<'_, '_>) -> PreparedQuery {
         token: Secret::new(fields.text("Token").to_string()),
         template: fields.nested("Template", template).unwrap_or_default(),
         service: fields
-            .nested("Service", |one| service(one, &mut empty_fields))
+            .nested("Service", |nested| service(nested, &mut empty_fields))
             .unwrap_or_default(),
         dns: QueryDns { ttl: fields.nested("DNS", |dns| dns.text("TTL")).unwrap_or_default() },
         partition: fields.text("Partition"),
@@ -36,17 +36,17 @@ fn template(fields: &mut Fields<'_, '_>) -> QueryTemplate {
 }
 
 /// Adds those of `names` to `empty` that are written as `[]` or `{}`.
-fn note_empty(fields: &Fields<'_, '_>, names: &[&str], empty: &mut Vec<Str>) {
+fn record_empty(fields: &Fields<'_, '_>, names: &[&str], empty: &mut Vec<Str>) {
     let found = names.iter().filter(|name| fields.is_empty_collection(name));
     empty.extend(found.map(|name| Str::from(*name)));
 }
 
-fn service(fields: &mut Fields<'_, '_>, empty: &mut Vec<Str>) -> WantedService {
-    note_empty(fields, &["IgnoreCheckIDs", "Tags", "NodeMeta", "ServiceMeta"], empty);
-    WantedService {
+fn service(fields: &mut Fields<'_, '_>, empty: &mut Vec<Str>) -> PreparedQueryService {
+    record_empty(fields, &["IgnoreCheckIDs", "Tags", "NodeMeta", "ServiceMeta"], empty);
+    PreparedQueryService {
         service: fields.text("Service"),
         sameness_group: fields.text("SamenessGroup"),
-        failover: fields.nested("Failover", |one| failover(one, empty)).unwrap_or_default(),
+        failover: fields.nested("Failover", |nested| failover(nested, empty)).unwrap_or_default(),
         only_passing: fields.flag("OnlyPassing").unwrap_or_default(),
         ignore_check_ids: fields.texts("IgnoreCheckIDs"),
         near: fields.text("Near"),
@@ -61,7 +61,7 @@ fn service(fields: &mut Fields<'_, '_>, empty: &mut Vec<Str>) -> WantedService {
 }
 
 fn failover(fields: &mut Fields<'_, '_>, empty: &mut Vec<Str>) -> Failover {
-    note_empty(fields, &["Datacenters", "Targets"], empty);
+    record_empty(fields, &["Datacenters", "Targets"], empty);
     Failover {
         nearest_n: fields.number("NearestN"),
         datacenters: fields.texts("Datacenters"),

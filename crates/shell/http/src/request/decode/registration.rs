@@ -10,12 +10,12 @@ use model::{
 };
 use syntax::decoder::Fields;
 
-use super::{Place, health_check, node_service};
-use crate::{error::Failure, request::tenancy::InBody};
+use super::{CatalogTarget, health_check, node_service};
+use crate::{error::HttpError, request::tenancy::BodyTenancy};
 
 #[derive(Debug)]
 pub(crate) struct Body {
-    place: Place,
+    target: CatalogTarget,
     id: Str,
     node: Str,
     address: Str,
@@ -30,7 +30,7 @@ pub(crate) struct Body {
 pub(crate) fn read(fields: &mut Fields<'_, '_>) -> Body {
     let single = fields.nested("Check", health_check::read);
     Body {
-        place: Place::read(fields),
+        target: CatalogTarget::read(fields),
         id: fields.text("ID"),
         node: fields.text("Node"),
         address: fields.text("Address"),
@@ -46,28 +46,32 @@ pub(crate) fn read(fields: &mut Fields<'_, '_>) -> Body {
 impl Body {
     /// Validates the body and builds the registration. Imported data cannot be written. `tenancy`
     /// resolves the partition and namespace from the parts of the body and the rest of the request.
-    pub(crate) fn accept(
+    pub(crate) fn validate(
         mut self,
         datacenter: &Str,
-        tenancy: impl Fn(&[InBody<'_>]) -> Result<Tenancy, Failure>,
-    ) -> Result<Registration, Failure> {
-        self.place.require_ours("register", datacenter)?;
-        let whole = self.place.names();
+        tenancy: impl Fn(&[BodyTenancy<'_>]) -> Result<Tenancy, HttpError>,
+    ) -> Result<Registration, HttpError> {
+        self.target.require_local("register", datacenter)?;
+        let top_level = self.target.tenancy();
         let Tenancy { partition, namespace } = match &self.service {
             Some(service) => {
-                tenancy(&[whole, InBody::new(&service.partition, &service.namespace)])?
+                tenancy(&[top_level, BodyTenancy::new(&service.partition, &service.namespace)])?
             }
-            None => tenancy(&[whole])?,
+            None => tenancy(&[top_level])?,
         };
         for check in &mut self.checks {
             // Node checks are not namespaced.
-            let of_node = check.service_id.is_empty();
-            let theirs = if of_node { "" } else { &*check.namespace };
-            let settled = InBody::new(&partition, "");
-            let found = tenancy(&[whole, settled, InBody::new(&check.partition, theirs)])?;
-            let unnamed = theirs.is_empty();
+            let is_node_check = check.service_id.is_empty();
+            let check_namespace = if is_node_check { "" } else { &*check.namespace };
+            let node_partition = BodyTenancy::new(&partition, "");
+            let found = tenancy(&[
+                top_level,
+                node_partition,
+                BodyTenancy::new(&check.partition, check_namespace),
+            ])?;
+            let inherits_namespace = check_namespace.is_empty();
             check.partition = partition.clone();
-            check.namespace = match (of_node, unnamed) {
+            check.namespace = match (is_node_check, inherits_namespace) {
                 (true, _) => default_name(),
                 (false, true) => namespace.clone(),
                 (false, false) => found.namespace,
@@ -76,7 +80,7 @@ impl Body {
         if let Some(service) = &mut self.service {
             (service.partition, service.namespace) = (partition.clone(), namespace);
             // Metadata is not validated: earlier releases accepted any, and clients rely on that.
-            validate_instance(service).map_err(|broken| Failure::internal(broken.to_string()))?;
+            validate_instance(service).map_err(|error| HttpError::internal(error.to_string()))?;
         }
         let node = Node {
             id: self.id,
@@ -104,12 +108,13 @@ impl Body {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::request::{body::decode, tenancy::Asked};
+    use crate::request::{body::decode, tenancy::RequestedTenancy};
 
-    fn accepted(json: &str) -> Result<Registration, (u16, String)> {
+    fn parse(json: &str) -> Result<Registration, (u16, String)> {
         let body = decode(json.as_bytes(), read).map_err(|error| (400, error.to_string()))?;
-        let here = |_: &[InBody<'_>]| Ok(Tenancy::default());
-        body.accept(&"dc1".into(), here).map_err(|failure| (failure.status.as_u16(), failure.text))
+        let default_tenancy = |_: &[BodyTenancy<'_>]| Ok(Tenancy::default());
+        body.validate(&"dc1".into(), default_tenancy)
+            .map_err(|failure| (failure.status.as_u16(), failure.text))
     }
 
     #[test]
@@ -126,7 +131,7 @@ mod tests {
             "Check":{"Node":"foobar","CheckID":"service:redis1","Name":"Redis health check","Notes":"Script",
               "Status":"passing","ServiceID":"redis1","Definition":{"HTTP":"","Interval":"5s","TimeoutDuration":1000000000}},
             "Checks":null}"#;
-        let registration = accepted(json).unwrap();
+        let registration = parse(json).unwrap();
         assert_eq!(&*registration.node.meta["somekey"], "somevalue");
         assert_eq!(registration.node.locality.map(|locality| locality.zone), Some("z1".into()));
         let service = registration.service.unwrap();
@@ -141,21 +146,24 @@ mod tests {
 
     #[test]
     fn check_inherits_partition_of_its_node() {
-        let agreed = |names: &[InBody<'_>]| {
-            let asked = names.iter().try_fold(Asked::default(), |asked, name| asked.and(*name))?;
-            let partition = asked.partition.map_or_else(default_name, |named| named.name);
+        let resolve = |names: &[BodyTenancy<'_>]| {
+            let requested =
+                names.iter().try_fold(RequestedTenancy::default(), |requested, name| {
+                    requested.merge_body(*name)
+                })?;
+            let partition = requested.partition.map_or_else(default_name, |named| named.name);
             Ok(Tenancy::of_partition(&partition))
         };
         let accept = |check: &str| {
             let json = format!(
                 r#"{{"Node":"n","Service":{{"Service":"web","Partition":"a"}},"Check":{check}}}"#
             );
-            decode(json.as_bytes(), read).unwrap().accept(&"dc1".into(), agreed)
+            decode(json.as_bytes(), read).unwrap().validate(&"dc1".into(), resolve)
         };
         let registration = accept(r#"{"Name":"c","ServiceID":"web"}"#).unwrap();
         assert_eq!(&*registration.checks[0].partition, "a");
-        let refused = accept(r#"{"Name":"c","ServiceID":"web","Partition":"b"}"#).unwrap_err();
-        assert!(refused.text.contains(r#"partition "b" differs from partition "a""#));
+        let rejection = accept(r#"{"Name":"c","ServiceID":"web","Partition":"b"}"#).unwrap_err();
+        assert!(rejection.text.contains(r#"partition "b" differs from partition "a""#));
     }
 
     #[test]
@@ -164,22 +172,22 @@ mod tests {
         let proxy = format!(r#"{{"DestinationServiceName":"web","Upstreams":{upstreams}}}"#);
         let service =
             format!(r#"{{"Kind":"connect-proxy","Service":"p","Port":1,"Proxy":{proxy}}}"#);
-        let (status, text) =
-            accepted(&format!(r#"{{"Node":"n","Service":{service}}}"#)).unwrap_err();
+        let (status, text) = parse(&format!(r#"{{"Node":"n","Service":{service}}}"#)).unwrap_err();
         assert_eq!(status, 500);
         assert!(text.contains("\"127.0.0.1:1\" is specified twice"), "{text}");
-        let free = service.replacen(r#""LocalBindPort":1"#, r#""LocalBindPort":2"#, 1);
-        assert!(accepted(&format!(r#"{{"Node":"n","Service":{free}}}"#)).is_ok());
+        let distinct_ports = service.replacen(r#""LocalBindPort":1"#, r#""LocalBindPort":2"#, 1);
+        assert!(parse(&format!(r#"{{"Node":"n","Service":{distinct_ports}}}"#)).is_ok());
     }
 
     #[test]
     fn rejects_remote_targets_and_invalid_fields() {
-        let refused = |more: &str| accepted(&format!(r#"{{"Node":"n",{more}}}"#)).unwrap_err();
+        let rejection =
+            |extra_fields: &str| parse(&format!(r#"{{"Node":"n",{extra_fields}}}"#)).unwrap_err();
         let text = "cannot register requests with PeerName in them";
-        assert_eq!(refused(r#""PeerName":"east""#), (500, text.into()));
-        assert_eq!(refused(r#""Datacenter":"dc9""#), (500, "No path to datacenter".into()));
+        assert_eq!(rejection(r#""PeerName":"east""#), (500, text.into()));
+        assert_eq!(rejection(r#""Datacenter":"dc9""#), (500, "No path to datacenter".into()));
         let address = r#""Service":{"Service":"a","TaggedAddresses":{"lan":{"Port":"x"}}}"#;
-        assert!(refused(address).1.contains("Service.TaggedAddresses.lan.Port"));
-        assert_eq!(refused(r#""Bogus":1"#).1, r#"json: unknown field "Bogus""#);
+        assert!(rejection(address).1.contains("Service.TaggedAddresses.lan.Port"));
+        assert_eq!(rejection(r#""Bogus":1"#).1, r#"json: unknown field "Bogus""#);
     }
 }

@@ -5,14 +5,14 @@ use std::time::Duration;
 use model::{
     Nullable, Session, Str, Tenancy,
     catalog::SERF_HEALTH,
-    session::{Behavior, LOCK_DELAY, ServiceCheck},
+    session::{Behavior, DEFAULT_LOCK_DELAY, ServiceCheck},
 };
 use syntax::{decoder::Fields, duration::GoDuration};
 
-use crate::{error::Failure, request::tenancy::InBody};
+use crate::{error::HttpError, request::tenancy::BodyTenancy};
 
 /// A numeric `LockDelay` below this value is in seconds rather than nanoseconds.
-const FIRST_NANOSECONDS: i64 = 1_000;
+const MIN_NANOSECOND_DELAY: i64 = 1_000;
 
 /// The requested session. Absent fields get their defaults.
 #[derive(Debug, Default)]
@@ -41,8 +41,8 @@ pub(crate) fn read(fields: &mut Fields<'_, '_>) -> Body {
         lock_delay: fields.duration("LockDelay"),
         behavior: fields.text("Behavior"),
         ttl: fields.text("TTL"),
-        checks: fields.texts_if_any("Checks"),
-        node_checks: fields.texts_if_any("NodeChecks"),
+        checks: fields.optional_texts("Checks"),
+        node_checks: fields.optional_texts("NodeChecks"),
         service_checks: Nullable::read(fields, "ServiceChecks", |fields, name| {
             fields.objects(name, |check| ServiceCheck {
                 id: check.text("ID"),
@@ -57,32 +57,32 @@ pub(crate) fn read(fields: &mut Fields<'_, '_>) -> Body {
 impl Body {
     /// Validates the body and builds the session, on `local_node` unless the body names another
     /// node.
-    pub(crate) fn accept(
+    pub(crate) fn validate(
         self,
-        here: &Str,
-        tenancy: impl FnOnce(&[InBody<'_>]) -> Result<Tenancy, Failure>,
-    ) -> Result<Session, Failure> {
+        local_node: &Str,
+        tenancy: impl FnOnce(&[BodyTenancy<'_>]) -> Result<Tenancy, HttpError>,
+    ) -> Result<Session, HttpError> {
         let Tenancy { partition, namespace } =
-            tenancy(&[InBody::new(&self.partition, &self.namespace)])?;
+            tenancy(&[BodyTenancy::new(&self.partition, &self.namespace)])?;
         let behavior = Behavior::parse(&self.behavior).ok_or_else(|| {
-            Failure::internal(format!("Invalid Behavior setting '{}'", self.behavior))
+            HttpError::internal(format!("Invalid Behavior setting '{}'", self.behavior))
         })?;
         let (checks, node_checks) = if self.has_null_checks {
             // Consul drops the other list too. We keep it, so that a session is invalidated when a
             // check that it names fails.
             (self.checks.unwrap_or_default(), self.node_checks.unwrap_or_default())
         } else {
-            settled(self.checks, self.node_checks)
+            reconcile_checks(self.checks, self.node_checks)
         };
-        let delay = self.lock_delay.map_or(LOCK_DELAY, |delay| {
+        let delay = self.lock_delay.map_or(DEFAULT_LOCK_DELAY, |delay| {
             let seconds = || GoDuration::from_secs(delay.0);
-            let delay = if delay.0 < FIRST_NANOSECONDS { seconds() } else { delay };
+            let delay = if delay.0 < MIN_NANOSECOND_DELAY { seconds() } else { delay };
             delay.to_std().unwrap_or(Duration::ZERO)
         });
         Ok(Session {
             id: "".into(),
             name: self.name,
-            node: if self.node.is_empty() { here.clone() } else { self.node },
+            node: if self.node.is_empty() { local_node.clone() } else { self.node },
             lock_delay: u64::try_from(delay.as_nanos()).unwrap_or(u64::MAX),
             behavior,
             ttl: self.ttl,
@@ -99,7 +99,10 @@ impl Body {
 
 /// Reconciles `Checks` and `NodeChecks`. Clients before Consul 1.7 send only the former and newer
 /// ones only the latter; an empty list in either means no checks.
-fn settled(checks: Option<Vec<Str>>, node_checks: Option<Vec<Str>>) -> (Vec<Str>, Vec<Str>) {
+fn reconcile_checks(
+    checks: Option<Vec<Str>>,
+    node_checks: Option<Vec<Str>>,
+) -> (Vec<Str>, Vec<Str>) {
     let default = || vec![Str::from(SERF_HEALTH)];
     let node_checks = node_checks.unwrap_or_else(default);
     match checks {
@@ -114,27 +117,27 @@ mod tests {
     use super::*;
     use crate::request::body::decode;
 
-    fn accepted(json: &str) -> Result<Session, (u16, String)> {
+    fn parse(json: &str) -> Result<Session, (u16, String)> {
         let body = decode(json.as_bytes(), read).map_err(|error| (400, error.to_string()))?;
-        body.accept(&"here".into(), |_| Ok(Tenancy::default()))
+        body.validate(&"here".into(), |_| Ok(Tenancy::default()))
             .map_err(|failure| (failure.status.as_u16(), failure.text))
     }
 
     fn checks(json: &str) -> [Vec<String>; 2] {
-        let Session { checks, node_checks, .. } = accepted(json).unwrap();
+        let Session { checks, node_checks, .. } = parse(json).unwrap();
         [checks, node_checks].map(|ids| ids.iter().map(ToString::to_string).collect())
     }
 
     #[test]
     fn absent_fields_get_defaults() {
-        let session = accepted(r#"{"Colour": "blue"}"#).unwrap();
+        let session = parse(r#"{"Colour": "blue"}"#).unwrap();
         assert_eq!((&*session.node, session.behavior), ("here", Behavior::Release));
         assert_eq!(session.lock_delay().as_secs(), 15);
     }
 
     #[test]
     fn small_lock_delay_is_in_seconds() {
-        let delay = |json: &str| accepted(json).unwrap().lock_delay;
+        let delay = |json: &str| parse(json).unwrap().lock_delay;
         assert_eq!(delay(r#"{"LockDelay": 20}"#), 20_000_000_000);
         assert_eq!(delay(r#"{"LockDelay": 20000000000}"#), 20_000_000_000);
         assert_eq!(delay(r#"{"LockDelay": "20000ms"}"#), 20_000_000_000);
@@ -167,7 +170,7 @@ mod tests {
 
     #[test]
     fn rejects_unknown_behavior() {
-        let refused = (500, "Invalid Behavior setting 'keep'".to_owned());
-        assert_eq!(accepted(r#"{"Behavior": "keep"}"#), Err(refused));
+        let rejection = (500, "Invalid Behavior setting 'keep'".to_owned());
+        assert_eq!(parse(r#"{"Behavior": "keep"}"#), Err(rejection));
     }
 }

@@ -9,7 +9,7 @@ const IGNORED: [&str; 3] = ["DeletedAt", "CreateIndex", "ModifyIndex"];
 pub(crate) fn partition(fields: &mut Fields<'_, '_>) -> Partition {
     fields.ignore(&IGNORED);
     Partition {
-        name: folded(fields, "Name"),
+        name: lowercased(fields, "Name"),
         description: fields.text("Description"),
         disable_gossip: fields.flag("DisableGossip").unwrap_or_default(),
         deleted_at: None,
@@ -22,7 +22,7 @@ pub(crate) fn partition(fields: &mut Fields<'_, '_>) -> Partition {
 pub(crate) fn namespace(fields: &mut Fields<'_, '_>) -> Namespace {
     fields.ignore(&IGNORED);
     Namespace {
-        name: folded(fields, "Name"),
+        name: lowercased(fields, "Name"),
         description: fields.text("Description"),
         meta: fields.text_map("Meta"),
         acls: fields.object("ACLs"),
@@ -33,6 +33,6 @@ pub(crate) fn namespace(fields: &mut Fields<'_, '_>) -> Namespace {
     }
 }
 
-fn folded(fields: &mut Fields<'_, '_>, key: &'static str) -> Str {
+fn lowercased(fields: &mut Fields<'_, '_>, key: &'static str) -> Str {
     fields.text(key).to_lowercase().into()
 }

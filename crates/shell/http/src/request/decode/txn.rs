@@ -14,10 +14,10 @@ use syntax::decoder::{self, Fields};
 
 use super::{health_check, node_service};
 use crate::{
-    error::Failure,
+    error::HttpError,
     request::{
         body::{BodyError, parse},
-        tenancy::InBody,
+        tenancy::BodyTenancy,
     },
 };
 
@@ -26,12 +26,12 @@ use crate::{
 pub(crate) type Operation = Result<TxnOperation, String>;
 
 /// Decodes all operations. Fails if the body is malformed.
-pub(crate) fn read(bytes: &[u8]) -> Result<Vec<Operation>, Failure> {
+pub(crate) fn read(bytes: &[u8]) -> Result<Vec<Operation>, HttpError> {
     // Count first without allocating: a body can hold millions of operations, each much larger once
     // decoded.
-    require_few(serde_json::from_slice::<Vec<IgnoredAny>>(bytes).map_or(0, |all| all.len()))?;
+    check_count(serde_json::from_slice::<Vec<IgnoredAny>>(bytes).map_or(0, |all| all.len()))?;
     let undecodable = |error: &dyn std::fmt::Display| {
-        Failure::bad_request(format!("Failed to parse body: {error}"))
+        HttpError::bad_request(format!("Failed to parse body: {error}"))
     };
     let body = parse(bytes).map_err(|error| undecodable(&error))?;
     let operations = match &body {
@@ -40,10 +40,10 @@ pub(crate) fn read(bytes: &[u8]) -> Result<Vec<Operation>, Failure> {
         _ => return Err(undecodable(&"expected a list of operations")),
     };
     // Count again, because the first pass only handles UTF-8.
-    require_few(operations.len())?;
+    check_count(operations.len())?;
     let read = |(index, operation): (usize, &Value)| {
         let mut malformed = None;
-        let read = decoder::decode(operation, |fields| operation_of(fields, &mut malformed));
+        let read = decoder::decode(operation, |fields| decode_operation(fields, &mut malformed));
         let read = read.map_err(|problem| undecodable(&BodyError::from(problem)))?;
         let Some(cause) = malformed else { return Ok(read) };
         Err(undecodable(&format_args!("the Value of operation {index} is not base64: {cause}")))
@@ -51,19 +51,19 @@ pub(crate) fn read(bytes: &[u8]) -> Result<Vec<Operation>, Failure> {
     operations.iter().enumerate().map(read).collect()
 }
 
-fn require_few(count: usize) -> Result<(), Failure> {
+fn check_count(count: usize) -> Result<(), HttpError> {
     if count <= MAX_OPERATIONS {
         return Ok(());
     }
     let text = format!("Transaction contains too many operations ({count} > {MAX_OPERATIONS})");
-    Err(Failure::new(StatusCode::PAYLOAD_TOO_LARGE, text))
+    Err(HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, text))
 }
 
 /// Decodes one operation. Sets `malformed` if a value is not base64: that fails the whole request
 /// with 400, whereas an operation's error is a 409, which clients retry.
-fn operation_of(fields: &mut Fields<'_, '_>, malformed: &mut Option<String>) -> Operation {
+fn decode_operation(fields: &mut Fields<'_, '_>, malformed: &mut Option<String>) -> Operation {
     let mut parts = [
-        fields.nested("KV", |fields| key(fields, malformed)),
+        fields.nested("KV", |fields| kv(fields, malformed)),
         fields.nested("Node", node),
         fields.nested("Service", service),
         fields.nested("Check", check),
@@ -74,12 +74,15 @@ fn operation_of(fields: &mut Fields<'_, '_>, malformed: &mut Option<String>) -> 
     match (parts.next(), parts.next().is_none()) {
         (Some(operation), true) => operation,
         (None, _) => Err("unknown operation type".to_owned()),
-        (Some(_), false) => Err("an operation must have exactly one type; split it into separate operations".to_owned()),
+        (Some(_), false) => {
+            Err("an operation must have exactly one type; split it into separate operations"
+                .to_owned())
+        }
     }
 }
 
-fn key(fields: &mut Fields<'_, '_>, malformed: &mut Option<String>) -> Operation {
-    let word = fields.text("Verb");
+fn kv(fields: &mut Fields<'_, '_>, malformed: &mut Option<String>) -> Operation {
+    let verb_name = fields.text("Verb");
     // Go ignores line breaks, which the `base64` command inserts.
     let value = KvEntry::decode_value(&fields.text("Value").replace(['\r', '\n'], ""));
     *malformed = value.as_ref().err().map(ToString::to_string);
@@ -94,16 +97,18 @@ fn key(fields: &mut Fields<'_, '_>, malformed: &mut Option<String>) -> Operation
         create_index: 0,
         modify_index: fields.number("Index"),
     };
-    let verb = KvVerb::parse(&word).ok_or_else(|| format!("unknown KV operation: {word}"))?;
+    let verb =
+        KvVerb::parse(&verb_name).ok_or_else(|| format!("unknown KV operation: {verb_name}"))?;
     if entry.key.is_empty() && !matches!(verb, KvVerb::DeleteTree) {
         return Err("Must provide key".to_owned());
     }
     Ok(TxnOperation::Kv(verb, entry))
 }
 
-fn verb(fields: &mut Fields<'_, '_>, noun: &str) -> Result<CatalogVerb, String> {
-    let word = fields.text("Verb");
-    CatalogVerb::parse(&word).ok_or_else(|| format!("unknown {noun} operation: {word}"))
+fn verb(fields: &mut Fields<'_, '_>, object_type: &str) -> Result<CatalogVerb, String> {
+    let verb_name = fields.text("Verb");
+    CatalogVerb::parse(&verb_name)
+        .ok_or_else(|| format!("unknown {object_type} operation: {verb_name}"))
 }
 
 /// Reads the check-and-set index and rejects imported objects.
@@ -111,9 +116,7 @@ fn index(row: &mut Fields<'_, '_>) -> Result<u64, String> {
     let index = row.number("ModifyIndex");
     match row.text("PeerName").is_empty() {
         true => Ok(index),
-        false => {
-            Err("a transaction cannot access data imported from a peer".to_owned())
-        }
+        false => Err("a transaction cannot access data imported from a peer".to_owned()),
     }
 }
 
@@ -152,7 +155,7 @@ fn service(fields: &mut Fields<'_, '_>) -> Operation {
     });
     let (verb, row) = (verb?, row.unwrap_or_else(|| Err("Must provide service".to_owned()))?);
     if matches!(verb, CatalogVerb::Set | CatalogVerb::Cas) {
-        validate_instance(&row).map_err(|broken| broken.to_string())?;
+        validate_instance(&row).map_err(|error| error.to_string())?;
         validate_instance_meta(&node, &row)?;
     }
     Ok(TxnOperation::Service(verb, node, row))
@@ -171,7 +174,7 @@ fn check(fields: &mut Fields<'_, '_>) -> Operation {
 
 /// Decodes a session operation. Only `delete` is supported.
 fn session(fields: &mut Fields<'_, '_>) -> Operation {
-    let word = fields.text("Verb");
+    let verb_name = fields.text("Verb");
     let row = fields.nested("Session", |row| {
         let tenancy =
             Tenancy { partition: row.text("Partition"), namespace: row.text("Namespace") };
@@ -179,35 +182,37 @@ fn session(fields: &mut Fields<'_, '_>) -> Operation {
         row.ignore_others();
         (tenancy, id)
     });
-    match (&*word, row) {
+    match (&*verb_name, row) {
         ("delete", Some((tenancy, id))) if !id.is_empty() => {
             Ok(TxnOperation::EndSession(tenancy, id))
         }
         ("delete", _) => Err("Must provide ID".to_owned()),
-        _ => Err(format!("unknown session operation: {word}")),
+        _ => Err(format!("unknown session operation: {verb_name}")),
     }
 }
 
 /// Fills in the datacenter, partition and namespace if the operation omits them.
-pub(crate) fn settle(
+pub(crate) fn fill_defaults(
     operation: &mut TxnOperation,
     datacenter: &Str,
-    tenancy: impl FnOnce(&[InBody<'_>]) -> Result<Tenancy, Failure>,
-) -> Result<(), Failure> {
+    tenancy: impl FnOnce(&[BodyTenancy<'_>]) -> Result<Tenancy, HttpError>,
+) -> Result<(), HttpError> {
     if let TxnOperation::Node(_, node) = operation
         && node.datacenter.is_empty()
     {
         node.datacenter = datacenter.clone();
     }
-    let mut none = Str::default();
+    let mut unused_namespace = Str::default();
     let (partition, namespace) = match operation {
         TxnOperation::Kv(_, entry) => (&mut entry.partition, &mut entry.namespace),
-        TxnOperation::Node(_, node) => (&mut node.partition, &mut none),
+        TxnOperation::Node(_, node) => (&mut node.partition, &mut unused_namespace),
         TxnOperation::Service(_, _, service) => (&mut service.partition, &mut service.namespace),
         TxnOperation::Check(_, check) => (&mut check.partition, &mut check.namespace),
-        TxnOperation::EndSession(place, _) => (&mut place.partition, &mut place.namespace),
+        TxnOperation::EndSession(session_tenancy, _) => {
+            (&mut session_tenancy.partition, &mut session_tenancy.namespace)
+        }
     };
-    let found = tenancy(&[InBody::new(partition, namespace)])?;
+    let found = tenancy(&[BodyTenancy::new(partition, namespace)])?;
     (*partition, *namespace) = (found.partition, found.namespace);
     if let TxnOperation::Check(_, check) = operation
         && check.service_id.is_empty()
@@ -224,8 +229,8 @@ mod tests {
 
     #[test]
     fn checks_operation_count_before_decoding() {
-        let unreadable = |count| format!("[{}]", vec!["{\"No\":0}"; count].join(","));
-        let status = |count| read(unreadable(count).as_bytes()).unwrap_err().status;
+        let invalid_body = |count| format!("[{}]", vec!["{\"No\":0}"; count].join(","));
+        let status = |count| read(invalid_body(count).as_bytes()).unwrap_err().status;
         assert_eq!(status(MAX_OPERATIONS), StatusCode::BAD_REQUEST);
         assert_eq!(status(MAX_OPERATIONS + 1), StatusCode::PAYLOAD_TOO_LARGE);
     }

@@ -3,7 +3,7 @@
 
 use model::{
     Str, Tenancy,
-    acl::{Access, Required, Resource, Right},
+    acl::{Access, Permission, Required, Resource},
 };
 use serde::Serialize;
 use serde_json::Value;
@@ -11,11 +11,11 @@ use server::RpcError;
 use syntax::decoder::{self, Fields};
 
 use super::require_acl;
-use crate::{call::Call, error::Failure, request::body, response::reply::Reply};
+use crate::{call::Call, error::HttpError, request::body, response::reply::Reply};
 
 /// Maximum number of permissions per request.
-const MOST: usize = 64;
-const UNDECODABLE: &str = "Failed to decode request body: ";
+const MAX_AUTHORIZATIONS: usize = 64;
+const DECODE_FAILED: &str = "Failed to decode request body: ";
 
 const RESOURCES: [Resource; 13] = [
     Resource::Acl,
@@ -36,7 +36,7 @@ const RESOURCES: [Resource; 13] = [
 /// A permission to test, and the outcome.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct Asked {
+struct PermissionCheck {
     resource: Str,
     #[serde(skip_serializing_if = "str::is_empty")]
     segment: Str,
@@ -44,60 +44,63 @@ struct Asked {
     allow: bool,
 }
 
-pub(crate) async fn authorize(call: Call) -> Result<Reply, Failure> {
+pub(crate) async fn authorize(call: Call) -> Result<Reply, HttpError> {
     require_acl(&call)?;
-    let undecodable = |error| Failure::undecodable(UNDECODABLE, &error);
-    let typed = body::parse(call.bytes()?).map_err(undecodable)?;
-    let rows = typed.as_array().map_or(&[][..], Vec::as_slice);
-    if rows.len() > MOST {
-        let text = format!("Refusing to process more than {MOST} authorizations at once");
-        return Err(Failure::bad_request(text));
+    let undecodable = |error| HttpError::undecodable(DECODE_FAILED, &error);
+    let json = body::parse(call.bytes()?).map_err(undecodable)?;
+    let rows = json.as_array().map_or(&[][..], Vec::as_slice);
+    if rows.len() > MAX_AUTHORIZATIONS {
+        let text =
+            format!("Refusing to process more than {MAX_AUTHORIZATIONS} authorizations at once");
+        return Err(HttpError::bad_request(text));
     }
-    let own = call.tenancy()?;
-    let asked: Vec<(Asked, Required)> =
-        rows.iter().map(|row| read(row, &own)).collect::<Result<_, _>>()?;
-    let mut answers = Vec::with_capacity(asked.len());
-    for (asked, required) in asked {
+    let request_tenancy = call.tenancy()?;
+    let requested: Vec<(PermissionCheck, Required)> =
+        rows.iter().map(|row| read(row, &request_tenancy)).collect::<Result<_, _>>()?;
+    let mut results = Vec::with_capacity(requested.len());
+    for (requested, required) in requested {
         let allow = match call.cluster().require(&call.caller, &required) {
             Ok(()) => true,
             Err(RpcError::PermissionDenied(_)) => false,
             // An unknown token fails the whole request.
             Err(error) => return Err(error.into()),
         };
-        answers.push(Asked { allow, ..asked });
+        results.push(PermissionCheck { allow, ..requested });
     }
-    call.json(&answers)
+    call.json(&results)
 }
 
-fn read(row: &Value, own: &Tenancy) -> Result<(Asked, Required), Failure> {
+fn read(row: &Value, request_tenancy: &Tenancy) -> Result<(PermissionCheck, Required), HttpError> {
     let read = |fields: &mut Fields<'_, '_>| {
-        let asked = Asked {
+        let check = PermissionCheck {
             resource: fields.text("Resource"),
             segment: fields.text("Segment"),
             access: fields.text("Access"),
             allow: false,
         };
-        (asked, fields.text("Partition"), fields.text("Namespace"))
+        (check, fields.text("Partition"), fields.text("Namespace"))
     };
-    let (asked, partition, namespace) = decoder::decode(row, read)
-        .map_err(|problem| Failure::undecodable(UNDECODABLE, &problem))?;
-    let or_own = |name: Str, own: &Str| if name.is_empty() { own.clone() } else { name };
+    let (check, partition, namespace) = decoder::decode(row, read)
+        .map_err(|problem| HttpError::undecodable(DECODE_FAILED, &problem))?;
+    let or_default = |name: Str, request_tenancy: &Str| {
+        if name.is_empty() { request_tenancy.clone() } else { name }
+    };
     let tenancy = Tenancy {
-        partition: or_own(partition, &own.partition),
-        namespace: or_own(namespace, &own.namespace),
+        partition: or_default(partition, &request_tenancy.partition),
+        namespace: or_default(namespace, &request_tenancy.namespace),
     };
-    let Asked { resource: typed, segment, access, .. } = &asked;
-    let resource = RESOURCES.into_iter().find(|resource| *resource.as_str() == **typed);
+    let PermissionCheck { resource: resource_name, segment, access, .. } = &check;
+    let resource = RESOURCES.into_iter().find(|resource| *resource.as_str() == **resource_name);
     let resource = resource.ok_or_else(|| {
-        Failure::bad_request(format!("Invalid ACL resource requested: {typed:?}"))
+        HttpError::bad_request(format!("Invalid ACL resource requested: {resource_name:?}"))
     })?;
     let level = match (&**access, resource) {
         ("read", _) => Access::Read,
         ("write", _) | ("write-prefix", Resource::Key) => Access::Write,
         ("list", Resource::Key) => Access::List,
         _ => {
-            let text = format!("Invalid access level for {typed} resource: {access}");
-            return Err(Failure::bad_request(text));
+            let text = format!("Invalid access level for {resource_name} resource: {access}");
+            return Err(HttpError::bad_request(text));
         }
     };
     let required = match resource {
@@ -105,9 +108,11 @@ fn read(row: &Value, own: &Tenancy) -> Result<(Asked, Required), Failure> {
         | Resource::Keyring
         | Resource::Mesh
         | Resource::Operator
-        | Resource::Peering => Right::to_all(resource, level, &tenancy),
-        _ if &**access == "write-prefix" => Right::below(resource, level, &tenancy, segment),
-        _ => Right::to(resource, level, &tenancy, segment),
+        | Resource::Peering => Permission::unnamed(resource, level, &tenancy),
+        _ if &**access == "write-prefix" => {
+            Permission::prefixed(resource, level, &tenancy, segment)
+        }
+        _ => Permission::named(resource, level, &tenancy, segment),
     };
-    Ok((asked, required))
+    Ok((check, required))
 }

@@ -11,12 +11,12 @@ use syntax::decoder::Fields;
 
 use super::{require_acl, tokens::secret};
 use crate::{
-    call::Call, error::Failure, request::tenancy::InBody, response::reply::Reply,
-    shape::acl::ShownToken,
+    call::Call, error::HttpError, request::tenancy::BodyTenancy, response::reply::Reply,
+    shape::acl::TokenResponse,
 };
 
 /// `POST /v1/acl/login`: exchanges a bearer token for an ACL token.
-pub(crate) async fn log_in(call: Call) -> Result<Reply, Failure> {
+pub(crate) async fn log_in(call: Call) -> Result<Reply, HttpError> {
     let read = |fields: &mut Fields<'_, '_>| Proof::Bearer {
         text: Secret::new(fields.text("BearerToken").to_string()),
         meta: fields.text_map("Meta"),
@@ -26,7 +26,7 @@ pub(crate) async fn log_in(call: Call) -> Result<Reply, Failure> {
 }
 
 /// `POST /v1/acl/oidc/callback`: exchanges an OIDC authorization code for an ACL token.
-pub(crate) async fn end_oidc(call: Call) -> Result<Reply, Failure> {
+pub(crate) async fn oidc_callback(call: Call) -> Result<Reply, HttpError> {
     let read = |fields: &mut Fields<'_, '_>| Proof::Code {
         code: Secret::new(fields.text("Code").to_string()),
         state: fields.text("State").to_string(),
@@ -37,10 +37,10 @@ pub(crate) async fn end_oidc(call: Call) -> Result<Reply, Failure> {
 }
 
 /// `POST /v1/acl/oidc/auth-url`: returns the provider URL at which the user logs in.
-pub(crate) async fn begin_oidc(call: Call) -> Result<Reply, Failure> {
+pub(crate) async fn oidc_auth_url(call: Call) -> Result<Reply, HttpError> {
     #[derive(Serialize)]
     #[serde(rename_all = "PascalCase")]
-    struct Begun {
+    struct AuthUrlResponse {
         #[serde(rename = "AuthURL")]
         url: String,
     }
@@ -51,16 +51,16 @@ pub(crate) async fn begin_oidc(call: Call) -> Result<Reply, Failure> {
         (fields.text("RedirectURI"), nonce, meta)
     };
     let (tenancy, method, (redirect, nonce, meta)) = read_body(&call, read)?;
-    let wanted = BeginOidc { tenancy, method, redirect, nonce, meta };
-    let url = call.cluster().operate(&Caller::ANONYMOUS, wanted).await?;
-    call.json(&Begun { url })
+    let request = BeginOidc { tenancy, method, redirect, nonce, meta };
+    let url = call.cluster().operate(&Caller::ANONYMOUS, request).await?;
+    call.json(&AuthUrlResponse { url })
 }
 
 /// Decodes the tenancy and auth method name, and the remaining fields with `rest`.
 fn read_body<T>(
     call: &Call,
     rest: impl FnOnce(&mut Fields<'_, '_>) -> T,
-) -> Result<(Tenancy, Str, T), Failure> {
+) -> Result<(Tenancy, Str, T), HttpError> {
     require_acl(call)?;
     let read = |fields: &mut Fields<'_, '_>| {
         let (partition, namespace) = (fields.text("Partition"), fields.text("Namespace"));
@@ -68,21 +68,21 @@ fn read_body<T>(
     };
     let (partition, namespace, method, rest) =
         call.decode("Failed to decode request body: ", read)?;
-    let tenancy = call.scope().tenancy_with(&[InBody::new(&partition, &namespace)])?;
+    let tenancy = call.scope().tenancy_with(&[BodyTenancy::new(&partition, &namespace)])?;
     Ok((tenancy, method, rest))
 }
 
-async fn token_for(call: &Call, wanted: LogIn) -> Result<Reply, Failure> {
+async fn token_for(call: &Call, request: LogIn) -> Result<Reply, HttpError> {
     // Any existing token is irrelevant to a login.
-    let token = call.cluster().operate(&Caller::ANONYMOUS, wanted).await?;
-    call.json(&ShownToken::from(&*token))
+    let token = call.cluster().operate(&Caller::ANONYMOUS, request).await?;
+    call.json(&TokenResponse::from(&*token))
 }
 
 /// `POST /v1/acl/logout`: deletes the request's token, which must come from a login.
-pub(crate) async fn log_out(call: Call) -> Result<Reply, Failure> {
+pub(crate) async fn log_out(call: Call) -> Result<Reply, HttpError> {
     require_acl(&call)?;
     let Some(secret) = secret(&call.caller) else {
-        return Err(Failure::new(StatusCode::UNAUTHORIZED, "Supplied token does not exist"));
+        return Err(HttpError::new(StatusCode::UNAUTHORIZED, "Supplied token does not exist"));
     };
     call.command(Command::Acl(AclCommand::Logout { secret: fingerprint(secret) })).await?;
     call.json(&true)

@@ -7,63 +7,65 @@ use model::acl::Policy;
 use server::AclObject;
 use state::{AclCommand, query};
 
-use super::{delete, one, placed, require_acl, same_id, write};
+use super::{delete, object_or_404, require_acl, require_same_id, resolve_tenancy, write};
 use crate::{
-    call::Call, error::Failure, request::decode, response::reply::Reply, shape::acl::ListedPolicy,
+    call::Call, error::HttpError, request::decode, response::reply::Reply, shape::acl::ListedPolicy,
 };
 
-const NOUN: &str = "policy";
-const UNDECODABLE: &str = "Policy decoding failed: ";
+const LABEL: &str = "policy";
+const DECODE_FAILED: &str = "Policy decoding failed: ";
 
 /// `GET /v1/acl/policies`
-pub(crate) async fn policies(call: Call) -> Result<Reply, Failure> {
+pub(crate) async fn policies(call: Call) -> Result<Reply, HttpError> {
     require_acl(&call)?;
-    let query = query::PolicyList { tenancy: call.scope().listed_tenancy()? };
+    let query = query::PolicyList { tenancy: call.scope().tenancy_for_list()? };
     let (policies, meta) = call.read(&query).await?.into_parts();
     let listed: Vec<ListedPolicy<'_>> = policies.iter().map(|policy| (&**policy).into()).collect();
     Ok(call.json(&listed)?.with_meta(&meta))
 }
 
 /// `PUT /v1/acl/policy`
-pub(crate) async fn create_policy(call: Call) -> Result<Reply, Failure> {
+pub(crate) async fn create_policy(call: Call) -> Result<Reply, HttpError> {
     require_acl(&call)?;
-    let (policy, tenancy) = placed(&call, call.decode(UNDECODABLE, decode::acl::policy)?)?;
+    let (policy, tenancy) =
+        resolve_tenancy(&call, call.decode(DECODE_FAILED, decode::acl::policy)?)?;
     if !policy.id.is_empty() {
-        return Err(Failure::bad_request("Cannot specify the ID when creating a new policy"));
+        return Err(HttpError::bad_request("Cannot specify the ID when creating a new policy"));
     }
     write(&call, AclObject::Policy(Arc::new(policy.placed(&tenancy)))).await
 }
 
 /// `GET /v1/acl/policy/name/NAME`
-pub(crate) async fn policy_named(call: Call) -> Result<Reply, Failure> {
+pub(crate) async fn policy_by_name(call: Call) -> Result<Reply, HttpError> {
     require_acl(&call)?;
     let query = query::PolicyGetByName {
         tenancy: call.tenancy()?,
-        name: call.named("Missing policy Name")?,
+        name: call.required_suffix("Missing policy Name")?,
     };
     let (found, meta) = call.read(&query).await?.into_parts();
-    Ok(with_warnings(one(&call, NOUN, found.as_ref(), &meta)?, found.as_ref()))
+    Ok(with_warnings(object_or_404(&call, LABEL, found.as_ref(), &meta)?, found.as_ref()))
 }
 
 /// `GET`, `PUT`, `DELETE /v1/acl/policy/UUID`
-pub(crate) async fn policy(call: Call) -> Result<Reply, Failure> {
+pub(crate) async fn policy(call: Call) -> Result<Reply, HttpError> {
     require_acl(&call)?;
-    let id = call.named("Missing policy ID")?;
+    let id = call.required_suffix("Missing policy ID")?;
     match call.method {
         Method::PUT => {
-            let (policy, tenancy) = placed(&call, call.decode(UNDECODABLE, decode::acl::policy)?)?;
-            same_id("Policy ID", &id, &policy.id)?;
+            let (policy, tenancy) =
+                resolve_tenancy(&call, call.decode(DECODE_FAILED, decode::acl::policy)?)?;
+            require_same_id("Policy ID", &id, &policy.id)?;
             let policy = Policy { id, ..policy.placed(&tenancy) };
             write(&call, AclObject::Policy(Arc::new(policy))).await
         }
         Method::DELETE => {
             let tenancy = call.tenancy()?;
-            delete(&call, NOUN, AclCommand::PolicyDelete { tenancy, id }).await
+            delete(&call, LABEL, AclCommand::PolicyDelete { tenancy, id }).await
         }
         _ => {
             let query = query::PolicyGet { tenancy: call.tenancy()?, id };
             let (found, meta) = call.read(&query).await?.into_parts();
-            Ok(with_warnings(one(&call, NOUN, found.as_ref(), &meta)?, found.as_ref()))
+            Ok(with_warnings(object_or_404(&call, LABEL, found.as_ref(), &meta)?, found.as_ref()))
         }
     }
 }

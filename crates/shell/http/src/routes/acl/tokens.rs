@@ -15,19 +15,19 @@ use state::{
 };
 use syntax::duration::GoDuration;
 
-use super::{delete, placed, require_acl};
+use super::{delete, require_acl, resolve_tenancy};
 use crate::{
     call::Call,
-    error::Failure,
+    error::HttpError,
     request::decode,
     response::reply::Reply,
-    shape::acl::{FirstToken, ShownExpandedToken, ShownToken},
+    shape::acl::{BootstrapResponse, ExpandedTokenResponse, TokenResponse},
 };
 
-const UNDECODABLE: &str = "Token decoding failed: ";
+const DECODE_FAILED: &str = "Token decoding failed: ";
 
 /// `PUT /v1/acl/bootstrap`
-pub(crate) async fn bootstrap(call: Call) -> Result<Reply, Failure> {
+pub(crate) async fn bootstrap(call: Call) -> Result<Reply, HttpError> {
     require_acl(&call)?;
     let secret = match call.bytes()?.iter().all(u8::is_ascii_whitespace) {
         true => "".into(),
@@ -37,12 +37,12 @@ pub(crate) async fn bootstrap(call: Call) -> Result<Reply, Failure> {
     };
     let secret = (!secret.is_empty()).then(|| Secret::new(secret.to_string()));
     let token = call.cluster().operate(&Caller::ANONYMOUS, BootstrapAcl { secret }).await?;
-    call.json(&FirstToken::from(&*token))
+    call.json(&BootstrapResponse::from(&*token))
 }
 
 /// `GET /v1/acl/replication`: always reports replication as disabled, since there is only one
 /// datacenter.
-pub(crate) async fn replication(call: Call) -> Result<Reply, Failure> {
+pub(crate) async fn replication(call: Call) -> Result<Reply, HttpError> {
     require_acl(&call)?;
     let never = "0001-01-01T00:00:00Z";
     call.json(&json!({
@@ -60,7 +60,7 @@ pub(crate) async fn replication(call: Call) -> Result<Reply, Failure> {
 }
 
 /// `GET /v1/acl/tokens`
-pub(crate) async fn tokens(call: Call) -> Result<Reply, Failure> {
+pub(crate) async fn tokens(call: Call) -> Result<Reply, HttpError> {
     require_acl(&call)?;
     let filter = TokenFilter {
         policy: call.params.get("policy").into(),
@@ -71,70 +71,76 @@ pub(crate) async fn tokens(call: Call) -> Result<Reply, Failure> {
     let TokenFilter { policy, role, auth_method, service } = &filter;
     if [policy, role, auth_method, service].iter().filter(|name| !name.is_empty()).count() > 1 {
         let text = "can only filter by one of policy, role, serviceName, or methodName at a time";
-        return Err(Failure::internal(text));
+        return Err(HttpError::internal(text));
     }
-    let query = query::TokenList { tenancy: call.scope().listed_tenancy()?, filter };
+    let query = query::TokenList { tenancy: call.scope().tenancy_for_list()?, filter };
     let (tokens, meta) = call.read(&query).await?.into_parts();
-    let shown = ShownToken::listed(&tokens, call.cluster().now());
-    Ok(call.json(&shown)?.with_meta(&meta))
+    let listed = TokenResponse::listed(&tokens, call.cluster().now());
+    Ok(call.json(&listed)?.with_meta(&meta))
 }
 
 /// `PUT /v1/acl/token`
-pub(crate) async fn create_token(call: Call) -> Result<Reply, Failure> {
+pub(crate) async fn create_token(call: Call) -> Result<Reply, HttpError> {
     require_acl(&call)?;
     let (token, ttl) = body(&call)?;
     write(&call, SetToken::Create { token, ttl: ttl.0 }).await
 }
 
 /// `GET /v1/acl/token/self`
-pub(crate) async fn own_token(call: Call) -> Result<Reply, Failure> {
+pub(crate) async fn self_token(call: Call) -> Result<Reply, HttpError> {
     require_acl(&call)?;
     // Distinguish an unknown token from one that lacks permissions.
-    let known = call.cluster().identify(&call.caller);
-    let is_known = known.is_ok();
+    let identity = call.cluster().identify(&call.caller);
+    let is_known = identity.is_ok();
     let secret = secret(&call.caller).filter(|_| is_known);
-    let secret = secret.ok_or_else(|| absent("does not exist"))?;
+    let secret = secret.ok_or_else(|| token_not_found("does not exist"))?;
     show(&call, query::TokenGetSelf { fingerprint: fingerprint(secret) }).await
 }
 
 /// `GET`, `PUT`, `DELETE /v1/acl/token/ACCESSOR`, `PUT /v1/acl/token/ACCESSOR/clone`
-pub(crate) async fn token(call: Call) -> Result<Reply, Failure> {
+pub(crate) async fn token(call: Call) -> Result<Reply, HttpError> {
     require_acl(&call)?;
-    let accessor = call.named("Missing token AccessorID")?;
+    let accessor = call.required_suffix("Missing token AccessorID")?;
     match (&call.method, accessor.strip_suffix("/clone")) {
-        (&Method::PUT, Some(accessor)) => copy(&call, accessor.into()).await,
+        (&Method::PUT, Some(accessor)) => clone_token(&call, accessor.into()).await,
         (&Method::PUT, None) => {
             let (token, ttl) = body(&call)?;
             if !token.accessor_id.is_empty() && token.accessor_id != accessor {
                 let text = "Token Accessor ID in URL and payload do not match";
-                return Err(Failure::bad_request(text));
+                return Err(HttpError::bad_request(text));
             }
             let token = Token { accessor_id: accessor, ..token };
             write(&call, SetToken::Update { token, ttl: ttl.0 }).await
         }
         (&Method::DELETE, _) => {
-            let asked_with = secret(&call.caller).map(fingerprint);
+            let caller_fingerprint = secret(&call.caller).map(fingerprint);
             let tenancy = call.tenancy()?;
-            delete(&call, "token", AclCommand::TokenDelete { tenancy, accessor, asked_with }).await
+            delete(
+                &call,
+                "token",
+                AclCommand::TokenDelete { tenancy, accessor, caller_fingerprint },
+            )
+            .await
         }
         _ if call.params.has("expanded") => expanded(&call, accessor).await,
         _ => show(&call, query::TokenGet { tenancy: call.tenancy()?, accessor }).await,
     }
 }
 
-fn body(call: &Call) -> Result<(Token, GoDuration), Failure> {
-    let (body, tenancy) = placed(call, call.decode(UNDECODABLE, decode::acl::token)?)?;
-    let undecodable = |error| Failure::undecodable(UNDECODABLE, &error);
-    let (token, ttl) = body.ending().map_err(undecodable)?;
+fn body(call: &Call) -> Result<(Token, GoDuration), HttpError> {
+    let (decoded, tenancy) =
+        resolve_tenancy(call, call.decode(DECODE_FAILED, decode::acl::token)?)?;
+    let decode_error = |error| HttpError::undecodable(DECODE_FAILED, &error);
+    let (token, ttl) = decoded.with_expiration().map_err(decode_error)?;
     Ok((token.placed(&tenancy), ttl))
 }
 
-async fn write(call: &Call, wanted: SetToken) -> Result<Reply, Failure> {
-    let token = call.operate(wanted).await?;
-    call.json(&ShownToken::from(&*token))
+async fn write(call: &Call, request: SetToken) -> Result<Reply, HttpError> {
+    let token = call.operate(request).await?;
+    call.json(&TokenResponse::from(&*token))
 }
 
-async fn copy(call: &Call, accessor: Str) -> Result<Reply, Failure> {
+async fn clone_token(call: &Call, accessor: Str) -> Result<Reply, HttpError> {
     let (token, _) = body(call)?;
     write(
         call,
@@ -146,21 +152,21 @@ async fn copy(call: &Call, accessor: Str) -> Result<Reply, Failure> {
 async fn show(
     call: &Call,
     query: impl RpcQuery<Output = Option<Arc<Token>>>,
-) -> Result<Reply, Failure> {
+) -> Result<Reply, HttpError> {
     let (found, meta) = call.read(&query).await?.into_parts();
-    let token = found.ok_or_else(|| absent("does not exist"))?;
+    let token = found.ok_or_else(|| token_not_found("does not exist"))?;
     if token.is_expired(call.cluster().now()) {
-        return Err(absent("has expired"));
+        return Err(token_not_found("has expired"));
     }
-    Ok(call.json(&ShownToken::from(&*token))?.with_meta(&meta))
+    Ok(call.json(&TokenResponse::from(&*token))?.with_meta(&meta))
 }
 
-async fn expanded(call: &Call, accessor: Str) -> Result<Reply, Failure> {
+async fn expanded(call: &Call, accessor: Str) -> Result<Reply, HttpError> {
     let query = query::TokenGetExpanded { tenancy: call.tenancy()?, accessor };
     let (found, meta) = call.read(&query).await?.into_parts();
-    let expanded = found.ok_or_else(|| absent("does not exist"))?;
+    let expanded = found.ok_or_else(|| token_not_found("does not exist"))?;
     if expanded.token.is_expired(call.cluster().now()) {
-        return Err(absent("has expired"));
+        return Err(token_not_found("has expired"));
     }
     let config = call.api.agent().config();
     let default = if config.acl.default_policy == model::acl::DefaultPolicy::Allow {
@@ -169,12 +175,12 @@ async fn expanded(call: &Call, accessor: Str) -> Result<Reply, Failure> {
         "deny"
     };
     let (down, node) = (&config.acl.down_policy, &config.node.name);
-    Ok(call.json(&ShownExpandedToken::new(&expanded, default, down, node))?.with_meta(&meta))
+    Ok(call.json(&ExpandedTokenResponse::new(&expanded, default, down, node))?.with_meta(&meta))
 }
 
 /// Returns Consul's error for a missing token: 403, with the text that clients match on.
-fn absent(reason: &str) -> Failure {
-    Failure::new(StatusCode::FORBIDDEN, format!("token {reason}: ACL not found"))
+fn token_not_found(reason: &str) -> HttpError {
+    HttpError::new(StatusCode::FORBIDDEN, format!("token {reason}: ACL not found"))
 }
 
 /// Returns the token secret that the request carried.

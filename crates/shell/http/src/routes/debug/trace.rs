@@ -7,13 +7,13 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use agent::{Act, Agent, LogReader};
+use agent::{Agent, AgentAction, LogReader};
 use bytes::Bytes;
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
 use log_lines::Line;
 use model::Caller;
-use profiles::Running;
+use profiles::ThreadSampler;
 use serde_json::{Value, json};
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval};
 use tracing::Level;
@@ -21,30 +21,30 @@ use tracing::Level;
 use crate::{call::Call, response::reply::Reply};
 
 /// Interval between thread samples.
-const PACE: Duration = Duration::from_millis(10);
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(10);
 /// The message that [`trace_request`] logs at trace level.
-const REQUEST: &str = "request measured";
+const REQUEST_MESSAGE: &str = "request measured";
 const HEAD: &str = r#"{"displayTimeUnit":"ms","traceEvents":[
 {"ph":"M","name":"process_name","pid":1,"args":{"name":"consul agent"}},
 {"ph":"M","name":"thread_name","pid":1,"tid":0,"args":{"name":"log"}}"#;
 
 /// Logs a request's duration, for use in traces.
-pub(crate) fn trace_request(method: &str, endpoint: &str, took: Duration) {
-    let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
-    tracing::trace!(method, endpoint, micros, "{REQUEST}");
+pub(crate) fn trace_request(method: &str, endpoint: &str, elapsed: Duration) {
+    let micros = u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX);
+    tracing::trace!(method, endpoint, micros, "{REQUEST_MESSAGE}");
 }
 
 /// The state of one streaming trace.
-struct Tracing {
+struct TraceStream {
     agent: Agent,
     caller: Caller,
     /// The log subscription, if the caller may read the log.
     log: Option<LogReader>,
-    running: Running,
+    running: ThreadSampler,
     ticks: Interval,
-    began: Instant,
-    from: SystemTime,
-    span: Duration,
+    started: Instant,
+    start_time: SystemTime,
+    duration: Duration,
     stage: Stage,
     /// Number of requests emitted so far; also the ID of each request's events.
     requests: u64,
@@ -58,32 +58,32 @@ enum Stage {
 }
 
 /// Streams trace events as they occur, without buffering the trace.
-pub(super) fn follow(call: &Call, span: Duration) -> Reply {
+pub(super) fn stream(call: &Call, duration: Duration) -> Reply {
     let agent = call.api.agent().clone();
-    let log = agent.log().filter(|_| call.permit(Act::Observe).is_ok());
-    let mut ticks = interval(PACE);
+    let log = agent.log().filter(|_| call.authorize(AgentAction::ReadAgent).is_ok());
+    let mut ticks = interval(SAMPLE_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let tracing = Tracing {
+    let state = TraceStream {
         log: log.map(|log| log.subscribe(Level::TRACE)),
         caller: call.caller.clone(),
-        running: Running::default(),
+        running: ThreadSampler::default(),
         ticks,
-        began: Instant::now(),
-        from: SystemTime::now(),
-        span,
+        started: Instant::now(),
+        start_time: SystemTime::now(),
+        duration,
         stage: Stage::Head,
         requests: 0,
         agent,
     };
-    let parts = futures_util::stream::unfold(tracing, |mut tracing| async move {
-        let part = tracing.next().await?;
-        Some((Ok::<_, Infallible>(Frame::data(Bytes::from(part))), tracing))
+    let parts = futures_util::stream::unfold(state, |mut state| async move {
+        let part = state.next().await?;
+        Some((Ok::<_, Infallible>(Frame::data(Bytes::from(part))), state))
     });
     Reply::stream(StreamBody::new(parts).boxed_unsync())
         .with_header("content-disposition", "attachment; filename=\"trace\"")
 }
 
-impl Tracing {
+impl TraceStream {
     async fn next(&mut self) -> Option<String> {
         match self.stage {
             Stage::Head => {
@@ -107,9 +107,9 @@ impl Tracing {
     async fn events(&mut self) -> Vec<Value> {
         let mut events = Vec::new();
         while events.is_empty() {
-            let now = Instant::now().saturating_duration_since(self.began);
-            let may = self.agent.permit(&self.caller, Act::ObserveMachine).is_ok();
-            if now >= self.span || !may || self.agent.stopping().is_cancelled() {
+            let now = Instant::now().saturating_duration_since(self.started);
+            let is_allowed = self.agent.authorize(&self.caller, AgentAction::ReadOperator).is_ok();
+            if now >= self.duration || !is_allowed || self.agent.stopping().is_cancelled() {
                 break;
             }
             let line = async {
@@ -120,11 +120,11 @@ impl Tracing {
             };
             tokio::select! {
                 _ = self.ticks.tick() => {
-                    let now = Instant::now().saturating_duration_since(self.began);
-                    events = self.running.look(now);
+                    let now = Instant::now().saturating_duration_since(self.started);
+                    events = self.running.sample(now);
                 }
                 line = line => match line {
-                    Some(line) => events = self.of_line(&line),
+                    Some(line) => events = self.line_events(&line),
                     None => self.log = None,
                 }
             }
@@ -133,16 +133,16 @@ impl Tracing {
     }
 
     /// Converts a log line to a request span or an instant event.
-    fn of_line(&mut self, line: &Arc<Line>) -> Vec<Value> {
-        if self.agent.permit(&self.caller, Act::Observe).is_err() {
+    fn line_events(&mut self, line: &Arc<Line>) -> Vec<Value> {
+        if self.agent.authorize(&self.caller, AgentAction::ReadAgent).is_err() {
             self.log = None;
             return Vec::new();
         }
-        let at = line.at.duration_since(self.from).unwrap_or_default();
+        let at = line.timestamp.duration_since(self.start_time).unwrap_or_default();
         let at = u64::try_from(at.as_micros()).unwrap_or(u64::MAX);
         let fields: serde_json::Map<String, Value> =
             line.fields.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect();
-        if line.message != REQUEST {
+        if line.message != REQUEST_MESSAGE {
             let name = format!("{}: {}", line.module, line.message);
             return vec![json!({
                 "ph": "i", "s": "t", "cat": "log", "name": name, "pid": 1, "tid": 0, "ts": at,
@@ -153,13 +153,13 @@ impl Tracing {
         let text = |name: &str| fields.get(name).and_then(Value::as_str).unwrap_or_default();
         let name = format!("{} {}", text("method"), text("endpoint"));
         // A blocking query may have started long before the trace.
-        let took = fields.get("micros").and_then(Value::as_u64).unwrap_or_default();
+        let elapsed = fields.get("micros").and_then(Value::as_u64).unwrap_or_default();
         let event = |phase: &str, at: u64| {
             json!({
                 "ph": phase, "cat": "request", "name": name, "id": self.requests, "pid": 1, "tid": 0,
-                "ts": at, "args": { "took, µs": took },
+                "ts": at, "args": { "took, µs": elapsed },
             })
         };
-        vec![event("b", at.saturating_sub(took)), event("e", at)]
+        vec![event("b", at.saturating_sub(elapsed)), event("e", at)]
     }
 }

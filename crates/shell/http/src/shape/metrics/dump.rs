@@ -8,7 +8,7 @@ use super::{Labels, Metrics, Sample};
 
 /// Formats the current metrics of `agent`, one per line.
 pub async fn metrics_dump(agent: &Agent) -> String {
-    Metrics::of(agent).await.dump()
+    Metrics::collect(agent).await.dump()
 }
 
 impl Metrics {
@@ -18,13 +18,13 @@ impl Metrics {
         let mut text = String::new();
         let time = &self.timestamp;
         for gauge in &self.gauges {
-            let name = flat(&gauge.name, &gauge.labels);
+            let name = flatten_name(&gauge.name, &gauge.labels);
             // Writing to a String does not fail.
             let _ = writeln!(text, "[{time}][G] '{name}': {:.3}", gauge.value as f64);
         }
         for (letter, samples) in [('C', &self.counters), ('S', &self.samples)] {
             for sample in samples {
-                let name = flat(&sample.name, &sample.labels);
+                let name = flatten_name(&sample.name, &sample.labels);
                 let _ = writeln!(text, "[{time}][{letter}] '{name}': {}", summary(sample));
             }
         }
@@ -33,7 +33,7 @@ impl Metrics {
 }
 
 /// Appends the label values to `name`, replacing spaces and colons in them with `_`.
-fn flat(name: &str, labels: &Labels) -> String {
+fn flatten_name(name: &str, labels: &Labels) -> String {
     let values = labels.values().map(|value| format!(".{}", value.replace([' ', ':'], "_")));
     std::iter::once(name.to_owned()).chain(values).collect()
 }

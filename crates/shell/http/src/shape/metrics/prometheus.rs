@@ -13,8 +13,10 @@ const QUANTILES: [&str; 3] = ["0.5", "0.9", "0.99"];
 /// Renders the current metrics of `agent`.
 pub(crate) async fn prometheus(agent: &Agent) -> String {
     let (gauges, readings) = (agent.gauges().await, agent.metrics().read().1);
-    let mut page =
-        Page { text: text(&gauges, &readings, &agent.metric_names()), ..Page::default() };
+    let mut page = Exposition {
+        text: text(&gauges, &readings, &agent.metric_names()),
+        ..Exposition::default()
+    };
     for ProcessMetric { name, kind, value } in agent::process_metrics() {
         page.describe(name, kind);
         page.line("", &Labels::new(), &value);
@@ -23,14 +25,14 @@ pub(crate) async fn prometheus(agent: &Agent) -> String {
 }
 
 fn text(gauges: &[Gauge], readings: &[Reading], names: &MetricNames) -> String {
-    let mut page = Page::default();
+    let mut page = Exposition::default();
     for Gauge { name, value, labels } in gauges {
         page.describe(name, "gauge");
         page.line("", &labels.iter().cloned().collect(), value);
     }
     for reading in readings {
-        let Some(name) = names.of(reading.series.name) else { continue };
-        let mut labels: Labels = reading.series.shown_labels().into_iter().collect();
+        let Some(name) = names.full_name(reading.series.name) else { continue };
+        let mut labels: Labels = reading.series.display_labels().into_iter().collect();
         let total = &reading.total;
         if reading.kind == Kind::Counter {
             page.describe(&name, "counter");
@@ -40,42 +42,43 @@ fn text(gauges: &[Gauge], readings: &[Reading], names: &MetricNames) -> String {
         page.describe(&name, "summary");
         page.line("_sum", &labels, &total.sum());
         page.line("_count", &labels, &total.count());
-        for share in QUANTILES {
-            labels.insert("quantile", share.to_owned());
-            let found = share.parse().ok().and_then(|share| reading.lately.quantile(share));
-            page.line("", &labels, &found.unwrap_or(f64::NAN));
+        for quantile in QUANTILES {
+            labels.insert("quantile", quantile.to_owned());
+            let estimate =
+                quantile.parse().ok().and_then(|quantile| reading.recent.quantile(quantile));
+            page.line("", &labels, &estimate.unwrap_or(f64::NAN));
         }
     }
     page.text
 }
 
 #[derive(Default)]
-struct Page {
+struct Exposition {
     text: String,
     /// Name of the current metric: original and sanitized.
-    described: (String, String),
+    current: (String, String),
 }
 
-impl Page {
+impl Exposition {
     /// Writes the `HELP` and `TYPE` lines, unless `name` is already the current metric.
     fn describe(&mut self, name: &str, kind: &str) {
-        if self.described.0 == name {
+        if self.current.0 == name {
             return;
         }
         // Non-alphanumeric characters such as `.` become `_`.
         let sign = |sign: char| if sign.is_ascii_alphanumeric() { sign } else { '_' };
-        let shown: String = name.chars().map(sign).collect();
+        let sanitized: String = name.chars().map(sign).collect();
         // Writing to a String does not fail.
-        let _ = writeln!(self.text, "# HELP {shown} {name}\n# TYPE {shown} {kind}");
-        self.described = (name.to_owned(), shown);
+        let _ = writeln!(self.text, "# HELP {sanitized} {name}\n# TYPE {sanitized} {kind}");
+        self.current = (name.to_owned(), sanitized);
     }
 
-    fn line(&mut self, ending: &str, labels: &Labels, value: &dyn std::fmt::Display) {
+    fn line(&mut self, suffix: &str, labels: &Labels, value: &dyn std::fmt::Display) {
         let pairs: Vec<String> =
             labels.iter().map(|(name, value)| format!("{name}={value:?}")).collect();
         let labels =
             if pairs.is_empty() { String::new() } else { format!("{{{}}}", pairs.join(",")) };
-        let _ = writeln!(self.text, "{}{ending}{labels} {value}", self.described.1);
+        let _ = writeln!(self.text, "{}{suffix}{labels} {value}", self.current.1);
     }
 }
 
@@ -92,11 +95,11 @@ mod tests {
         let metrics = Metrics::default();
         metrics.count("raft.apply");
         for millis in [1, 2] {
-            metrics.measure(Series::of_request("GET", "/v1/kv/"), Duration::from_millis(millis));
+            metrics.measure(Series::http_request("GET", "/v1/kv/"), Duration::from_millis(millis));
         }
         let args = config::parse_args(&["-dev", "-node", "n"]).unwrap();
         let names = MetricNames::new(&agent::load(&args).unwrap().0.telemetry, "a-b".to_owned());
-        let name = names.of_gauge("raft.peers").unwrap();
+        let name = names.gauge_name("raft.peers").unwrap();
         let gauge = Gauge { name, value: 7, labels: Vec::new() };
         let page = text(&[gauge], &metrics.read().1, &names);
         let labels = "method=\"GET\",path=\"v1_kv_\"";

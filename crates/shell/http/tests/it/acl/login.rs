@@ -15,35 +15,35 @@ use tokio::{
     net::TcpListener,
 };
 
-use super::Guarded;
+use super::AclCluster;
 
 /// Mock HTTP server that records requests. The handler maps a path to a body, or to a full response
 /// built by [`response`].
-struct StandIn {
+struct MockServer {
     url: String,
-    asked: Arc<Mutex<Vec<String>>>,
+    requests: Arc<Mutex<Vec<String>>>,
 }
 
-impl StandIn {
-    async fn start(answers: impl Fn(&str, &str) -> Option<String> + Send + Sync + 'static) -> Self {
+impl MockServer {
+    async fn start(handler: impl Fn(&str, &str) -> Option<String> + Send + Sync + 'static) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
-        let asked = Arc::new(Mutex::new(Vec::new()));
-        let (own, seen) = (url.clone(), asked.clone());
+        let requests = Arc::new(Mutex::new(Vec::new()));
+        let (base_url, recorded) = (url.clone(), requests.clone());
         tokio::spawn(async move {
             while let Ok((mut stream, _)) = listener.accept().await {
                 let mut request = Vec::new();
-                while !is_whole(&request) {
+                while !is_complete(&request) {
                     if stream.read_buf(&mut request).await.unwrap_or(0) == 0 {
                         break;
                     }
                 }
                 let request = String::from_utf8_lossy(&request).into_owned();
                 let path = request.split(' ').nth(1).unwrap_or_default().to_owned();
-                let answer = answers(&own, &path);
-                seen.lock().unwrap().push(request);
-                let text = match answer {
-                    Some(whole) if whole.starts_with("HTTP/1.1 ") => whole,
+                let reply = handler(&base_url, &path);
+                recorded.lock().unwrap().push(request);
+                let text = match reply {
+                    Some(raw) if raw.starts_with("HTTP/1.1 ") => raw,
                     Some(xml) if xml.starts_with('<') => {
                         response("200 OK\r\ncontent-type: text/xml", &xml)
                     }
@@ -53,7 +53,7 @@ impl StandIn {
                 let _ = stream.write_all(text.as_bytes()).await;
             }
         });
-        Self { url, asked }
+        Self { url, requests }
     }
 }
 
@@ -67,7 +67,7 @@ const CALLER: &str = "<GetCallerIdentityResponse><GetCallerIdentityResult>\
     <Arn>arn:aws:sts::123456789012:assumed-role/shop/s</Arn><UserId>AROA:s</UserId>\
     <Account>123456789012</Account></GetCallerIdentityResult></GetCallerIdentityResponse>";
 
-fn is_whole(request: &[u8]) -> bool {
+fn is_complete(request: &[u8]) -> bool {
     let text = String::from_utf8_lossy(request).to_lowercase();
     let Some((head, body)) = text.split_once("\r\n\r\n") else { return false };
     let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
@@ -78,7 +78,7 @@ fn now() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs()
 }
 
-fn signed(key: &KeyPair, claims: &Value) -> String {
+fn sign_jwt(key: &KeyPair, claims: &Value) -> String {
     let part = |value: &Value| URL_SAFE_NO_PAD.encode(value.to_string());
     let text = format!("{}.{}", part(&json!({"alg": "EdDSA", "kid": "k1"})), part(claims));
     let signature = key.sign(text.as_bytes()).unwrap();
@@ -91,7 +91,7 @@ fn login(method: &str, bearer: &str) -> Value {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn jwt_login_applies_binding_rules() {
-    let guarded = Guarded::start().await;
+    let acl = AclCluster::start().await;
     let key = KeyPair::generate_for(&PKCS_ED25519).unwrap();
     let method = json!({
         "Name": "j",
@@ -105,11 +105,11 @@ async fn jwt_login_applies_binding_rules() {
             "ListClaimMappings": {"groups": "groups"},
         },
     });
-    assert_eq!(guarded.put("/v1/acl/auth-method", method).await["MaxTokenTTL"], "5m0s");
+    assert_eq!(acl.put("/v1/acl/auth-method", method).await["MaxTokenTTL"], "5m0s");
     let claims = |audience: &str| json!({"iss": "corp", "aud": audience, "iat": now(), "name": "Web", "groups": ["dev"]});
-    let good = signed(&key, &claims("consul"));
+    let good = sign_jwt(&key, &claims("consul"));
     let log_in = async |bearer: &str| {
-        guarded.call_as("unknown", "POST", "/v1/acl/login", &login("j", bearer)).await
+        acl.call_as("unknown", "POST", "/v1/acl/login", &login("j", bearer)).await
     };
     assert_eq!(log_in(&good).await.error(), (403, "Permission denied"), "no rule yet");
     let rule = json!({
@@ -118,20 +118,20 @@ async fn jwt_login_applies_binding_rules() {
         "BindName": "${value.name}",
         "Selector": "\"dev\" in list.groups",
     });
-    guarded.put("/v1/acl/binding-rule", rule).await;
+    acl.put("/v1/acl/binding-rule", rule).await;
     let token = log_in(&good).await.json();
     assert_eq!(token["ServiceIdentities"], json!([{"ServiceName": "web"}]));
     assert_eq!(token["Description"], "token created via login: {\"pod\":\"p1\"}");
     assert!(token["Local"] == true && token["ExpirationTime"].is_string());
 
-    let thief = KeyPair::generate_for(&PKCS_ED25519).unwrap();
+    let untrusted_key = KeyPair::generate_for(&PKCS_ED25519).unwrap();
     for (bearer, text) in [
         (
-            signed(&thief, &claims("consul")),
+            sign_jwt(&untrusted_key, &claims("consul")),
             "no known key successfully validated the token signature",
         ),
         (
-            signed(&key, &claims("x")),
+            sign_jwt(&key, &claims("x")),
             "error validating claims: aud claim does not match any bound audience",
         ),
         (String::new(), "missing jwt"),
@@ -140,27 +140,27 @@ async fn jwt_login_applies_binding_rules() {
     }
     let secret = token["SecretID"].as_str().unwrap();
     let logout =
-        async |secret: &str| guarded.call_as(secret, "POST", "/v1/acl/logout", &Value::Null).await;
+        async |secret: &str| acl.call_as(secret, "POST", "/v1/acl/logout", &Value::Null).await;
     assert_eq!(logout(secret).await.body, "true");
     assert_eq!(logout(secret).await.error(), (403, "ACL not found"));
 
     let token = log_in(&good).await.json();
-    guarded.call("DELETE", "/v1/acl/auth-method/j", Value::Null).await;
+    acl.call("DELETE", "/v1/acl/auth-method/j", Value::Null).await;
     assert_eq!(logout(token["SecretID"].as_str().unwrap()).await.status, 403);
     let unknown = log_in(&good).await;
     assert_eq!(unknown.error(), (403, "ACL not found: auth method \"j\" not found"));
-    guarded.cluster.agent.shutdown().await;
+    acl.cluster.agent.shutdown().await;
 }
 
 /// acl/A-35, acl/A-57
 #[tokio::test(flavor = "multi_thread")]
 async fn jwt_login_fetches_keys_by_discovery_or_jwks_url() {
-    let guarded = Guarded::start().await;
+    let acl = AclCluster::start().await;
     let key = KeyPair::generate_for(&PKCS_ED25519).unwrap();
     let raw = URL_SAFE_NO_PAD.encode(key.public_key_raw());
-    let provider = StandIn::start(move |own, path| match path {
+    let provider = MockServer::start(move |base_url, path| match path {
         "/.well-known/openid-configuration" => {
-            Some(json!({"issuer": own, "jwks_uri": format!("{own}/keys")}).to_string())
+            Some(json!({"issuer": base_url, "jwks_uri": format!("{base_url}/keys")}).to_string())
         }
         "/keys" => {
             let key = json!({"kty": "OKP", "crv": "Ed25519", "kid": "k1", "use": "sig", "x": raw});
@@ -175,12 +175,12 @@ async fn jwt_login_fetches_keys_by_discovery_or_jwks_url() {
         ("jwks", json!({"JWKSURL": format!("{url}/keys")})),
     ] {
         let method = json!({"Name": name, "Type": "jwt", "Config": source});
-        let made = guarded.call("PUT", "/v1/acl/auth-method", method).await;
-        assert!(made.headers["x-consul-warning"].contains("set MaxTokenTTL"), "{made:?}");
+        let created = acl.call("PUT", "/v1/acl/auth-method", method).await;
+        assert!(created.headers["x-consul-warning"].contains("set MaxTokenTTL"), "{created:?}");
         let rule = json!({"AuthMethod": name, "BindType": "service", "BindName": "web"});
-        guarded.put("/v1/acl/binding-rule", rule).await;
-        let bearer = signed(&key, &json!({"iss": url, "iat": now(), "exp": now() + 600}));
-        let token = guarded.call("POST", "/v1/acl/login", login(name, &bearer)).await;
+        acl.put("/v1/acl/binding-rule", rule).await;
+        let bearer = sign_jwt(&key, &json!({"iss": url, "iat": now(), "exp": now() + 600}));
+        let token = acl.call("POST", "/v1/acl/login", login(name, &bearer)).await;
         assert_eq!(token.json()["ServiceIdentities"][0]["ServiceName"], "web", "{name}");
     }
     for (config, reason) in [
@@ -188,31 +188,29 @@ async fn jwt_login_fetches_keys_by_discovery_or_jwks_url() {
         (json!({"JWTValidationPubKeys": ["nope"]}), "error parsing public key"),
     ] {
         let method = json!({"Name": "x", "Type": "jwt", "Config": config});
-        let refused = guarded.call("PUT", "/v1/acl/auth-method", method).await;
+        let rejected = acl.call("PUT", "/v1/acl/auth-method", method).await;
         let text = format!("Invalid Auth Method: {reason}");
-        assert!(refused.status == 500 && refused.body.starts_with(&text), "{refused:?}");
+        assert!(rejected.status == 500 && rejected.body.starts_with(&text), "{rejected:?}");
     }
-    guarded.cluster.agent.shutdown().await;
+    acl.cluster.agent.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn aws_iam_login_forwards_signed_request() {
-    let guarded = Guarded::start().await;
-    let aws = StandIn::start(|_, _| Some(CALLER.to_owned())).await;
+    let acl = AclCluster::start().await;
+    let aws = MockServer::start(|_, _| Some(CALLER.to_owned())).await;
     let config = json!({
         "BoundIAMPrincipalARNs": ["arn:aws:iam::123456789012:role/shop"],
         "STSEndpoint": aws.url,
     });
-    guarded
-        .put("/v1/acl/auth-method", json!({"Name": "w", "Type": "aws-iam", "Config": config}))
-        .await;
+    acl.put("/v1/acl/auth-method", json!({"Name": "w", "Type": "aws-iam", "Config": config})).await;
     let rule = json!({
         "AuthMethod": "w",
         "BindType": "service",
         "BindName": "${entity_name}",
         "Selector": "account_id==123456789012",
     });
-    guarded.put("/v1/acl/binding-rule", rule).await;
+    acl.put("/v1/acl/binding-rule", rule).await;
     let encoded = |text: &str| base64::engine::general_purpose::STANDARD.encode(text);
     let bearer = json!({
         "iam_http_request_method": "POST",
@@ -220,21 +218,21 @@ async fn aws_iam_login_forwards_signed_request() {
         "iam_request_headers": encoded(r#"{"Authorization":["signed by the caller"]}"#),
         "iam_request_body": encoded("Action=GetCallerIdentity&Version=2011-06-15"),
     });
-    let token = guarded.call("POST", "/v1/acl/login", login("w", &bearer.to_string())).await;
+    let token = acl.call("POST", "/v1/acl/login", login("w", &bearer.to_string())).await;
     assert_eq!(token.json()["ServiceIdentities"][0]["ServiceName"], "shop");
-    let asked = aws.asked.lock().unwrap().join("\n");
+    let requests = aws.requests.lock().unwrap().join("\n");
     assert!(
-        asked.contains("signed by the caller") && asked.ends_with("Version=2011-06-15"),
-        "{asked}"
+        requests.contains("signed by the caller") && requests.ends_with("Version=2011-06-15"),
+        "{requests}"
     );
-    guarded.cluster.agent.shutdown().await;
+    acl.cluster.agent.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn aws_iam_binding_rules_select_on_role_path_and_tags() {
-    let guarded = Guarded::start().await;
-    let aws = StandIn::start(|_, path| {
-        let answer = match path {
+    let acl = AclCluster::start().await;
+    let aws = MockServer::start(|_, path| {
+        let reply = match path {
             "/sts/" => CALLER,
             "/iam/" => {
                 "<GetRoleResponse><GetRoleResult><Role><Path>/eu/</Path>\
@@ -244,7 +242,7 @@ async fn aws_iam_binding_rules_select_on_role_path_and_tags() {
             }
             _ => return None,
         };
-        Some(answer.to_owned())
+        Some(reply.to_owned())
     })
     .await;
     let config = json!({
@@ -254,15 +252,13 @@ async fn aws_iam_binding_rules_select_on_role_path_and_tags() {
         "STSEndpoint": format!("{}/sts", aws.url),
         "IAMEndpoint": format!("{}/iam", aws.url),
     });
-    guarded
-        .put("/v1/acl/auth-method", json!({"Name": "w", "Type": "aws-iam", "Config": config}))
-        .await;
+    acl.put("/v1/acl/auth-method", json!({"Name": "w", "Type": "aws-iam", "Config": config})).await;
     for (selector, name) in [
         ("entity_path==\"/eu/\" and entity_tags.service==web", "${entity_tags.service}"),
         ("entity_tags.service==db", "db"),
     ] {
         let rule = json!({"AuthMethod": "w", "BindType": "service", "BindName": name, "Selector": selector});
-        guarded.put("/v1/acl/binding-rule", rule).await;
+        acl.put("/v1/acl/binding-rule", rule).await;
     }
     let encoded = |text: &str| base64::engine::general_purpose::STANDARD.encode(text);
     let headers = json!({
@@ -278,48 +274,48 @@ async fn aws_iam_binding_rules_select_on_role_path_and_tags() {
         "iam_request_headers": encoded(&headers.to_string()),
         "iam_request_body": encoded("Action=GetCallerIdentity&Version=2011-06-15"),
     });
-    let token = guarded.call("POST", "/v1/acl/login", login("w", &bearer.to_string())).await;
+    let token = acl.call("POST", "/v1/acl/login", login("w", &bearer.to_string())).await;
     let identities = token.json()["ServiceIdentities"].clone();
     assert_eq!(identities.as_array().map(Vec::len), Some(1), "{identities}");
     assert_eq!(identities[0]["ServiceName"], "web");
     // The signatures cover all headers including `Host`, so they must be forwarded unchanged.
-    let asked = aws.asked.lock().unwrap().clone();
+    let requests = aws.requests.lock().unwrap().clone();
     let has = |request: &str, line: &str| request.to_lowercase().contains(&line.to_lowercase());
-    assert!(has(&asked[0], "\r\nhost: sts.amazonaws.com\r\n"), "{asked:?}");
-    assert!(has(&asked[0], "\r\nx-consul-iam-getentity-method: post\r\n"), "{asked:?}");
-    assert!(has(&asked[1], "\r\nhost: iam.amazonaws.com\r\n"), "{asked:?}");
-    assert!(has(&asked[1], "signed for IAM"), "{asked:?}");
-    guarded.cluster.agent.shutdown().await;
+    assert!(has(&requests[0], "\r\nhost: sts.amazonaws.com\r\n"), "{requests:?}");
+    assert!(has(&requests[0], "\r\nx-consul-iam-getentity-method: post\r\n"), "{requests:?}");
+    assert!(has(&requests[1], "\r\nhost: iam.amazonaws.com\r\n"), "{requests:?}");
+    assert!(has(&requests[1], "signed for IAM"), "{requests:?}");
+    acl.cluster.agent.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn oidc_login_completes_authorization_code_flow() {
-    let guarded = Guarded::start().await;
+    let acl = AclCluster::start().await;
     let key = KeyPair::generate_for(&PKCS_ED25519).unwrap();
     let nonce = Arc::new(Mutex::new(String::new()));
-    let drawn = nonce.clone();
-    let provider = StandIn::start(move |own, path| {
-        let answer = match path {
+    let shared_nonce = nonce.clone();
+    let provider = MockServer::start(move |base_url, path| {
+        let reply = match path {
             "/.well-known/openid-configuration" => json!({
-                "issuer": own,
-                "authorization_endpoint": format!("{own}/authorize"),
-                "token_endpoint": format!("{own}/token"),
-                "userinfo_endpoint": format!("{own}/userinfo"),
-                "jwks_uri": format!("{own}/keys"),
+                "issuer": base_url,
+                "authorization_endpoint": format!("{base_url}/authorize"),
+                "token_endpoint": format!("{base_url}/token"),
+                "userinfo_endpoint": format!("{base_url}/userinfo"),
+                "jwks_uri": format!("{base_url}/keys"),
             }),
             "/keys" => {
                 let x = URL_SAFE_NO_PAD.encode(key.public_key_raw());
                 json!({"keys": [{"kty": "OKP", "crv": "Ed25519", "kid": "k1", "x": x}]})
             }
             "/token" => {
-                let nonce = drawn.lock().unwrap().clone();
-                let claims = json!({"iss": own, "sub": "1", "aud": "consul", "iat": now(), "exp": now() + 60, "nonce": nonce});
-                json!({"access_token": "a", "id_token": signed(&key, &claims)})
+                let nonce = shared_nonce.lock().unwrap().clone();
+                let claims = json!({"iss": base_url, "sub": "1", "aud": "consul", "iat": now(), "exp": now() + 60, "nonce": nonce});
+                json!({"access_token": "a", "id_token": sign_jwt(&key, &claims)})
             }
             "/userinfo" => json!({"sub": "1", "name": "Ann"}),
             _ => return None,
         };
-        Some(answer.to_string())
+        Some(reply.to_string())
     })
     .await;
     let config = json!({
@@ -331,18 +327,18 @@ async fn oidc_login_completes_authorization_code_flow() {
         "ClaimMappings": {"name": "name"},
     });
     let method = json!({"Name": "p", "Type": "oidc", "MaxTokenTTL": "5m", "Config": config});
-    guarded.put("/v1/acl/auth-method", method).await;
+    acl.put("/v1/acl/auth-method", method).await;
     let rule = json!({"AuthMethod": "p", "BindType": "service", "BindName": "${value.name}"});
-    guarded.put("/v1/acl/binding-rule", rule).await;
+    acl.put("/v1/acl/binding-rule", rule).await;
 
     let begin = async |redirect: &str| {
         let body = json!({"AuthMethod": "p", "RedirectURI": redirect, "ClientNonce": "mine"});
-        guarded.call_as("", "POST", "/v1/acl/oidc/auth-url", &body).await
+        acl.call_as("", "POST", "/v1/acl/oidc/auth-url", &body).await
     };
-    let refused = begin("http://elsewhere/").await;
-    assert_eq!(refused.error(), (500, "unauthorized redirect_uri: http://elsewhere/"));
-    let begun = begin("http://localhost:1234/oidc/callback").await.json();
-    let url = begun["AuthURL"].as_str().unwrap().to_owned();
+    let rejected = begin("http://elsewhere/").await;
+    assert_eq!(rejected.error(), (500, "unauthorized redirect_uri: http://elsewhere/"));
+    let started = begin("http://localhost:1234/oidc/callback").await.json();
+    let url = started["AuthURL"].as_str().unwrap().to_owned();
     assert!(url.starts_with(&format!("{}/authorize?", provider.url)), "{url}");
     let field = |name: &str| {
         let mut pairs = url.split(['?', '&']).filter_map(|pair| pair.split_once('='));
@@ -352,47 +348,47 @@ async fn oidc_login_completes_authorization_code_flow() {
     let end = async |nonce: &str| {
         let body =
             json!({"AuthMethod": "p", "State": field("state"), "Code": "c", "ClientNonce": nonce});
-        guarded.call_as("", "POST", "/v1/acl/oidc/callback", &body).await
+        acl.call_as("", "POST", "/v1/acl/oidc/callback", &body).await
     };
-    let refused = end("theirs").await;
+    let rejected = end("theirs").await;
     let text = "Provider login failed: Expired or missing OAuth state.";
-    assert_eq!(refused.error(), (500, text));
+    assert_eq!(rejected.error(), (500, text));
     assert_eq!(end("mine").await.json()["ServiceIdentities"][0]["ServiceName"], "ann");
-    guarded.cluster.agent.shutdown().await;
+    acl.cluster.agent.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn refetches_provider_keys_only_for_unknown_key() {
-    let guarded = Guarded::start().await;
+    let acl = AclCluster::start().await;
     let [old, new] = [(); 2].map(|()| KeyPair::generate_for(&PKCS_ED25519).unwrap());
     let published = Arc::new(Mutex::new(old.public_key_raw().to_vec()));
-    let shown = published.clone();
-    let provider = StandIn::start(move |own, path| {
-        let x = URL_SAFE_NO_PAD.encode(&*shown.lock().unwrap());
-        let answer = match path {
+    let shared_key = published.clone();
+    let provider = MockServer::start(move |base_url, path| {
+        let x = URL_SAFE_NO_PAD.encode(&*shared_key.lock().unwrap());
+        let reply = match path {
             "/keys" => json!({"keys": [{"kty": "OKP", "crv": "Ed25519", "x": x}]}),
-            _ => json!({"issuer": own, "jwks_uri": format!("{own}/keys")}),
+            _ => json!({"issuer": base_url, "jwks_uri": format!("{base_url}/keys")}),
         };
-        Some(answer.to_string())
+        Some(reply.to_string())
     })
     .await;
     let config = json!({"OIDCDiscoveryURL": provider.url, "JWTSupportedAlgs": ["EdDSA"]});
     let method = json!({"Name": "j", "Type": "jwt", "Config": config});
-    guarded.put("/v1/acl/auth-method", method.clone()).await;
+    acl.put("/v1/acl/auth-method", method.clone()).await;
     let rule = json!({"AuthMethod": "j", "BindType": "service", "BindName": "web"});
-    guarded.put("/v1/acl/binding-rule", rule).await;
+    acl.put("/v1/acl/binding-rule", rule).await;
     // Returns the login status and the number of provider requests.
     let log_in = async |key: &KeyPair| {
-        provider.asked.lock().unwrap().clear();
-        let bearer = signed(key, &json!({"iss": provider.url, "iat": now(), "exp": now() + 600}));
-        let answer = guarded.call("POST", "/v1/acl/login", login("j", &bearer)).await;
-        (answer.status, provider.asked.lock().unwrap().len())
+        provider.requests.lock().unwrap().clear();
+        let bearer = sign_jwt(key, &json!({"iss": provider.url, "iat": now(), "exp": now() + 600}));
+        let reply = acl.call("POST", "/v1/acl/login", login("j", &bearer)).await;
+        (reply.status, provider.requests.lock().unwrap().len())
     };
     assert_eq!([log_in(&old).await, log_in(&old).await], [(200, 2), (200, 0)]);
     *published.lock().unwrap() = new.public_key_raw().to_vec();
     assert_eq!([log_in(&new).await, log_in(&new).await], [(200, 2), (200, 0)]);
     assert_eq!(log_in(&old).await, (500, 2), "the old key was withdrawn");
-    guarded.put("/v1/acl/auth-method/j", method).await;
+    acl.put("/v1/acl/auth-method/j", method).await;
     assert_eq!(log_in(&new).await, (200, 2), "updating the method clears its key cache");
-    guarded.cluster.agent.shutdown().await;
+    acl.cluster.agent.shutdown().await;
 }

@@ -15,25 +15,25 @@ use parking_lot::{Mutex, MutexGuard};
 
 /// Identifier of a log file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Name {
+pub(crate) enum LogFileName {
     /// An earlier segment, by its number: `raft.db.7`.
     Older(u64),
     /// The active segment: `raft.db`.
     Current,
     /// A segment under construction: `raft.db.tmp`.
-    Unfinished,
+    Temporary,
     /// The minimum expected end of the log: `raft.db.watermark`.
     Watermark,
     /// The torn tail most recently dropped at startup: `raft.db.dropped`.
     Dropped,
 }
 
-impl Name {
+impl LogFileName {
     /// Returns this file's path, given the path of [`Self::Current`].
-    pub(super) fn beside(self, current: &Path) -> PathBuf {
+    pub(super) fn to_path(self, current: &Path) -> PathBuf {
         let suffix = match self {
             Self::Current => return current.into(),
-            Self::Unfinished => "tmp".to_owned(),
+            Self::Temporary => "tmp".to_owned(),
             Self::Watermark => "watermark".to_owned(),
             Self::Dropped => "dropped".to_owned(),
             Self::Older(number) => number.to_string(),
@@ -46,26 +46,26 @@ impl Name {
 pub(crate) trait Folder: fmt::Debug + Send + Sync {
     /// Opens a file, or returns `None` if it does not exist. Fails with `ResourceBusy` if another
     /// process has locked the log.
-    fn open(&self, name: Name) -> io::Result<Option<Arc<dyn Bytes>>>;
+    fn open(&self, name: LogFileName) -> io::Result<Option<Arc<dyn RandomAccessFile>>>;
 
     /// Creates an empty file, replacing any existing one.
-    fn create(&self, name: Name) -> io::Result<Arc<dyn Bytes>>;
+    fn create(&self, name: LogFileName) -> io::Result<Arc<dyn RandomAccessFile>>;
 
     /// Renames a file, replacing any existing target.
-    fn rename(&self, from: Name, to: Name) -> io::Result<()>;
+    fn rename(&self, from: LogFileName, to: LogFileName) -> io::Result<()>;
 
     /// Unlinks a file. Open handles remain readable.
-    fn remove(&self, name: Name) -> io::Result<()>;
+    fn remove(&self, name: LogFileName) -> io::Result<()>;
 
     /// Returns the numbers of the older segments, in any order.
-    fn older(&self) -> io::Result<Vec<u64>>;
+    fn older_segments(&self) -> io::Result<Vec<u64>>;
 
     /// Releases the inter-process lock.
     fn release(&self) {}
 }
 
 /// A random-access file.
-pub(crate) trait Bytes: fmt::Debug + Send + Sync {
+pub(crate) trait RandomAccessFile: fmt::Debug + Send + Sync {
     fn len(&self) -> io::Result<u64>;
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()>;
@@ -82,13 +82,13 @@ pub(crate) trait Bytes: fmt::Debug + Send + Sync {
 
     /// Drops cached pages so that reads reflect the disk. After a failed sync, the OS may treat
     /// unwritten pages as clean.
-    fn distrust_cache(&self) {}
+    fn drop_page_cache(&self) {}
 }
 
 /// A log directory, locked against other processes until [`Folder::release`].
 #[derive(Debug)]
 pub(super) struct Directory {
-    /// The path of [`Name::Current`].
+    /// The path of [`LogFileName::Current`].
     path: PathBuf,
     locks: Mutex<Locks>,
 }
@@ -102,12 +102,12 @@ struct Locks {
 }
 
 impl Directory {
-    pub(super) fn of(path: &Path) -> Self {
+    pub(super) fn new(path: &Path) -> Self {
         Self { path: path.into(), locks: Mutex::default() }
     }
 
-    fn path(&self, name: Name) -> PathBuf {
-        name.beside(&self.path)
+    fn path(&self, name: LogFileName) -> PathBuf {
+        name.to_path(&self.path)
     }
 
     fn locks(&self) -> MutexGuard<'_, Locks> {
@@ -123,14 +123,14 @@ fn lock(file: &File) -> io::Result<()> {
 }
 
 impl Folder for Directory {
-    fn open(&self, name: Name) -> io::Result<Option<Arc<dyn Bytes>>> {
+    fn open(&self, name: LogFileName) -> io::Result<Option<Arc<dyn RandomAccessFile>>> {
         let path = self.path(name);
         let file = match File::options().read(true).write(true).open(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             file => Arc::new(file?),
         };
         let mut locks = self.locks();
-        if name == Name::Current && locks.current.is_none() {
+        if name == LogFileName::Current && locks.current.is_none() {
             lock(&file)?;
             // The previous lock holder may have rotated to a new file.
             if fs::metadata(&path)?.ino() != file.metadata()?.ino() {
@@ -141,11 +141,11 @@ impl Folder for Directory {
         Ok(Some(Arc::new(LogFile(file))))
     }
 
-    fn create(&self, name: Name) -> io::Result<Arc<dyn Bytes>> {
+    fn create(&self, name: LogFileName) -> io::Result<Arc<dyn RandomAccessFile>> {
         // Owner-only permissions, because the files contain secrets.
         let mut options = File::options();
         options.read(true).write(true).create(true).truncate(false).mode(0o600);
-        if name != Name::Unfinished {
+        if name != LogFileName::Temporary {
             let file = options.truncate(true).open(self.path(name))?;
             return Ok(Arc::new(LogFile(Arc::new(file))));
         }
@@ -156,8 +156,8 @@ impl Folder for Directory {
         let path = self.path(name);
         // Earlier releases created the log under this name and then linked it, so a crash may have
         // left both names.
-        if let (Some(current), Ok(there)) = (&locks.current, fs::metadata(&path))
-            && current.metadata()?.ino() == there.ino()
+        if let (Some(current), Ok(existing)) = (&locks.current, fs::metadata(&path))
+            && current.metadata()?.ino() == existing.ino()
         {
             fs::remove_file(&path)?;
         }
@@ -169,21 +169,21 @@ impl Folder for Directory {
         Ok(Arc::new(LogFile(file)))
     }
 
-    fn rename(&self, from: Name, to: Name) -> io::Result<()> {
+    fn rename(&self, from: LogFileName, to: LogFileName) -> io::Result<()> {
         fs::rename(self.path(from), self.path(to))?;
         let mut locks = self.locks();
-        if (from, to) == (Name::Unfinished, Name::Current) {
+        if (from, to) == (LogFileName::Temporary, LogFileName::Current) {
             locks.current = locks.unfinished.take();
         }
         let directory = self.path.parent().filter(|parent| !parent.as_os_str().is_empty());
         File::open(directory.unwrap_or_else(|| Path::new(".")))?.sync_all()
     }
 
-    fn remove(&self, name: Name) -> io::Result<()> {
+    fn remove(&self, name: LogFileName) -> io::Result<()> {
         fs::remove_file(self.path(name))
     }
 
-    fn older(&self) -> io::Result<Vec<u64>> {
+    fn older_segments(&self) -> io::Result<Vec<u64>> {
         let Some(directory) = self.path.parent() else { return Ok(Vec::new()) };
         let prefix = format!("{}.", self.path.file_name().unwrap_or_default().to_string_lossy());
         let mut numbers = Vec::new();
@@ -208,7 +208,7 @@ impl Folder for Directory {
 #[derive(Debug)]
 struct LogFile(Arc<File>);
 
-impl Bytes for LogFile {
+impl RandomAccessFile for LogFile {
     fn len(&self) -> io::Result<u64> {
         Ok(self.0.metadata()?.len())
     }
@@ -242,7 +242,7 @@ impl Bytes for LogFile {
         );
     }
 
-    fn distrust_cache(&self) {
+    fn drop_page_cache(&self) {
         // Sync first, as only clean pages can be dropped. Errors will resurface in the next commit.
         let _ = self.0.sync_data();
         let _ = rustix::fs::fadvise(&*self.0, 0, None, rustix::fs::Advice::DontNeed);
@@ -251,42 +251,43 @@ impl Bytes for LogFile {
 
 /// An in-memory folder.
 #[derive(Debug, Default)]
-pub(super) struct Memory(Mutex<BTreeMap<Name, Arc<MemoryFile>>>);
+pub(super) struct MemoryFolder(Mutex<BTreeMap<LogFileName, Arc<MemoryFile>>>);
 
 #[derive(Debug, Default)]
 struct MemoryFile(Mutex<Vec<u8>>);
 
-impl Memory {
-    fn files(&self) -> MutexGuard<'_, BTreeMap<Name, Arc<MemoryFile>>> {
+impl MemoryFolder {
+    fn files(&self) -> MutexGuard<'_, BTreeMap<LogFileName, Arc<MemoryFile>>> {
         self.0.lock()
     }
 }
 
-impl Folder for Memory {
-    fn open(&self, name: Name) -> io::Result<Option<Arc<dyn Bytes>>> {
-        Ok(self.files().get(&name).map(|file| file.clone() as Arc<dyn Bytes>))
+impl Folder for MemoryFolder {
+    fn open(&self, name: LogFileName) -> io::Result<Option<Arc<dyn RandomAccessFile>>> {
+        Ok(self.files().get(&name).map(|file| file.clone() as Arc<dyn RandomAccessFile>))
     }
 
-    fn create(&self, name: Name) -> io::Result<Arc<dyn Bytes>> {
+    fn create(&self, name: LogFileName) -> io::Result<Arc<dyn RandomAccessFile>> {
         let file = Arc::<MemoryFile>::default();
         self.files().insert(name, file.clone());
         Ok(file)
     }
 
-    fn rename(&self, from: Name, to: Name) -> io::Result<()> {
+    fn rename(&self, from: LogFileName, to: LogFileName) -> io::Result<()> {
         let mut files = self.files();
         let file = files.remove(&from).ok_or(io::ErrorKind::NotFound)?;
         files.insert(to, file);
         Ok(())
     }
 
-    fn remove(&self, name: Name) -> io::Result<()> {
+    fn remove(&self, name: LogFileName) -> io::Result<()> {
         self.files().remove(&name).map(drop).ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
-    fn older(&self) -> io::Result<Vec<u64>> {
-        let number =
-            |name: &Name| if let Name::Older(number) = name { Some(*number) } else { None };
+    fn older_segments(&self) -> io::Result<Vec<u64>> {
+        let number = |name: &LogFileName| {
+            if let LogFileName::Older(number) = name { Some(*number) } else { None }
+        };
         Ok(self.files().keys().filter_map(number).collect())
     }
 }
@@ -297,16 +298,16 @@ impl MemoryFile {
     }
 }
 
-impl Bytes for MemoryFile {
+impl RandomAccessFile for MemoryFile {
     fn len(&self) -> io::Result<u64> {
         Ok(self.bytes().len() as u64)
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
         let bytes = self.bytes();
-        let there =
+        let existing =
             usize::try_from(offset).ok().and_then(|start| bytes.get(start..)?.get(..out.len()));
-        out.copy_from_slice(there.ok_or(io::ErrorKind::UnexpectedEof)?);
+        out.copy_from_slice(existing.ok_or(io::ErrorKind::UnexpectedEof)?);
         Ok(())
     }
 

@@ -8,10 +8,10 @@
 
 use std::io;
 
-use super::{About, folder::Bytes};
+use super::{MetadataKey, folder::RandomAccessFile};
 
 /// Size of the frame header, in bytes.
-const HEAD: usize = 16;
+const HEADER_LEN: usize = 16;
 
 /// Minimum read size, in bytes.
 const BLOCK: u64 = 256 << 10;
@@ -22,12 +22,16 @@ pub(super) enum Item<'a> {
     /// The next log entry.
     Entry(&'a [u8]),
     /// A metadata record, replacing any earlier one with the same key.
-    About(About, &'a [u8]),
+    Metadata(MetadataKey, &'a [u8]),
 }
 
 const ENTRY: u8 = 0;
-const ABOUT: [(u8, About); 4] =
-    [(1, About::Server), (2, About::Vote), (3, About::Committed), (4, About::Purged)];
+const METADATA_KINDS: [(u8, MetadataKey); 4] = [
+    (1, MetadataKey::Server),
+    (2, MetadataKey::Vote),
+    (3, MetadataKey::Committed),
+    (4, MetadataKey::Purged),
+];
 
 /// Appends a frame to `bytes`. Clients cannot know the segment's `salt`, so entry data cannot be
 /// mistaken for a frame.
@@ -38,12 +42,15 @@ pub(super) fn write<'a>(
     items: impl IntoIterator<Item = Item<'a>>,
 ) -> io::Result<()> {
     let start = bytes.len();
-    bytes.extend_from_slice(&[0; HEAD]);
+    bytes.extend_from_slice(&[0; HEADER_LEN]);
     for item in items {
         let (kind, data) = match item {
             Item::Entry(data) => (ENTRY, data),
-            Item::About(row, data) => (
-                ABOUT.iter().find(|(_, about)| *about == row).map_or(ENTRY, |(kind, _)| *kind),
+            Item::Metadata(row, data) => (
+                METADATA_KINDS
+                    .iter()
+                    .find(|(_, about)| *about == row)
+                    .map_or(ENTRY, |(kind, _)| *kind),
                 data,
             ),
         };
@@ -51,9 +58,9 @@ pub(super) fn write<'a>(
         bytes.extend_from_slice(&length(data.len())?.to_le_bytes());
         bytes.extend_from_slice(data);
     }
-    let body = length(bytes.len() - start - HEAD)?;
+    let body = length(bytes.len() - start - HEADER_LEN)?;
     bytes[start + 4..start + 8].copy_from_slice(&body.to_le_bytes());
-    bytes[start + 8..start + HEAD].copy_from_slice(&number.to_le_bytes());
+    bytes[start + 8..start + HEADER_LEN].copy_from_slice(&number.to_le_bytes());
     let checksum = checksum(salt, &bytes[start + 4..]);
     bytes[start..start + 4].copy_from_slice(&checksum.to_le_bytes());
     Ok(())
@@ -73,7 +80,7 @@ fn checksum(salt: u64, bytes: &[u8]) -> u32 {
 /// Sequential reader of a segment's frames.
 #[derive(Debug)]
 pub(super) struct Frames<'f> {
-    file: &'f dyn Bytes,
+    file: &'f dyn RandomAccessFile,
     salt: u64,
     /// Offset of the next frame.
     pub(super) at: u64,
@@ -86,7 +93,7 @@ pub(super) struct Frames<'f> {
 
 impl<'f> Frames<'f> {
     pub(super) const fn new(
-        file: &'f dyn Bytes,
+        file: &'f dyn RandomAccessFile,
         salt: u64,
         (at, number): (u64, u64),
         end: u64,
@@ -102,17 +109,17 @@ impl<'f> Frames<'f> {
         self.at = at + length;
         self.number += 1;
         let body = self.bytes(at, length)?.unwrap_or_default();
-        Ok(Some(Items(&body[HEAD..])))
+        Ok(Some(Items(&body[HEADER_LEN..])))
     }
 
     /// Returns `true` if a valid later frame exists further on. The missing frame was then once
     /// durable, because each frame is synced before the next is written.
-    pub(super) fn is_followed(&mut self) -> io::Result<bool> {
+    pub(super) fn has_later_frame(&mut self) -> io::Result<bool> {
         let (number, end) = (self.number, self.end);
         if self.has_only_zeros_left()? {
             return Ok(false);
         }
-        for at in self.at + 1..end.saturating_sub(HEAD as u64 - 1) {
+        for at in self.at + 1..end.saturating_sub(HEADER_LEN as u64 - 1) {
             // A segment cannot hold more frames than bytes.
             let later = |found: u64| found > number && found - number < end;
             if self.length_at(at, later)?.is_some() {
@@ -134,18 +141,18 @@ impl<'f> Frames<'f> {
     /// Returns the length of the frame at `at`, if it is valid and its number satisfies `expected`.
     fn length_at(&mut self, at: u64, expected: impl Fn(u64) -> bool) -> io::Result<Option<u64>> {
         let salt = self.salt;
-        let Some(head) = self.bytes(at, HEAD as u64)? else { return Ok(None) };
+        let Some(head) = self.bytes(at, HEADER_LEN as u64)? else { return Ok(None) };
         let (Some(body), Some(number)) = (u32_at(head, 4), u64_at(head, 8)) else {
             return Ok(None);
         };
         if !expected(number) {
             return Ok(None);
         }
-        let length = HEAD as u64 + u64::from(body);
+        let length = HEADER_LEN as u64 + u64::from(body);
         let frame = self.bytes(at, length)?;
-        let is_whole =
+        let is_valid =
             frame.is_some_and(|frame| u32_at(frame, 0) == Some(checksum(salt, &frame[4..])));
-        Ok(is_whole.then_some(length))
+        Ok(is_valid.then_some(length))
     }
 
     /// Reads `length` bytes at `at`, or returns `None` if out of bounds.
@@ -153,8 +160,8 @@ impl<'f> Frames<'f> {
         if at.checked_add(length).is_none_or(|end| end > self.end) {
             return Ok(None);
         }
-        let there = self.block_at + self.block.len() as u64;
-        if at < self.block_at || at + length > there {
+        let block_end = self.block_at + self.block.len() as u64;
+        if at < self.block_at || at + length > block_end {
             let size = length.max(BLOCK).min(self.end - at);
             self.block.resize(usize::try_from(size).map_err(|_| io::ErrorKind::OutOfMemory)?, 0);
             self.block_at = at;
@@ -182,8 +189,8 @@ impl<'a> Iterator for Items<'a> {
         if kind == ENTRY {
             return Some(Item::Entry(data));
         }
-        let (_, row) = ABOUT.iter().find(|(known, _)| *known == kind)?;
-        Some(Item::About(*row, data))
+        let (_, row) = METADATA_KINDS.iter().find(|(known, _)| *known == kind)?;
+        Some(Item::Metadata(*row, data))
     }
 }
 

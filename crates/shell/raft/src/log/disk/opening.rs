@@ -3,44 +3,44 @@
 use std::{io, path::Path, sync::Arc};
 
 use super::{
-    About, Log,
-    folder::{Folder, Name},
-    limit, released,
-    segment::{Rows, Segment, Unusable},
+    Log, MetadataKey,
+    folder::{Folder, LogFileName},
+    legacy, limit,
+    segment::{MetadataRows, Segment, SegmentError},
 };
 use crate::{error::OpenError, rt, stored};
 
 /// Recovery hint appended to corruption errors.
-pub(super) const RESTORE: &str =
+pub(super) const RESTORE_HINT: &str =
     "restore the data directory from a backup, or move its directory raft away to start afresh";
 
 /// Free disk space required to create a log, in bytes.
-const FIRST_BYTES: usize = 256 << 10;
+const MIN_FREE_BYTES: usize = 256 << 10;
 
 /// Creates a log atomically with respect to crashes.
-pub(super) fn make(folder: Arc<dyn Folder>) -> io::Result<Log> {
+pub(super) fn create_log(folder: Arc<dyn Folder>) -> io::Result<Log> {
     let server = stored::encode(&rt::random());
-    let rows = Rows::from([(About::Server, server.into())]);
-    let file = folder.create(Name::Unfinished)?;
+    let rows = MetadataRows::from([(MetadataKey::Server, server.into())]);
+    let file = folder.create(LogFileName::Temporary)?;
     // Detect a full disk now rather than after startup.
-    file.write(0, &vec![0; FIRST_BYTES])?;
+    file.write(0, &vec![0; MIN_FREE_BYTES])?;
     file.set_len(0)?;
     let current = Segment::begin(file, (1, rt::random()), (0, 1), &rows)?;
-    folder.rename(Name::Unfinished, Name::Current)?;
-    Ok(Log { folder, older: Vec::new(), current, rows, has_rest: false })
+    folder.rename(LogFileName::Temporary, LogFileName::Current)?;
+    Ok(Log { folder, older: Vec::new(), current, rows, has_trailing_bytes: false })
 }
 
 /// Loads the log, or returns `None` if there is none. `name` is used in error messages.
 pub(super) fn load(folder: &Arc<dyn Folder>, name: &Path) -> Result<Option<Log>, OpenError> {
-    let failed = |source| refused("open", name, source);
-    let mut older = folder.older().map_err(failed)?;
-    let Some(file) = folder.open(Name::Current).map_err(failed)? else {
+    let failed = |source| io_error("open", name, source);
+    let mut older = folder.older_segments().map_err(failed)?;
+    let Some(file) = folder.open(LogFileName::Current).map_err(failed)? else {
         // A crash may have preceded the rename of the newest segment.
-        let unfinished = folder.open(Name::Unfinished).map_err(failed)?;
-        let is_whole =
-            unfinished.is_some_and(|file| Segment::read(file, None, &mut Rows::new()).is_ok());
-        if is_whole {
-            folder.rename(Name::Unfinished, Name::Current).map_err(failed)?;
+        let unfinished = folder.open(LogFileName::Temporary).map_err(failed)?;
+        let is_valid = unfinished
+            .is_some_and(|file| Segment::read(file, None, &mut MetadataRows::new()).is_ok());
+        if is_valid {
+            folder.rename(LogFileName::Temporary, LogFileName::Current).map_err(failed)?;
             return load(folder, name);
         }
         return match older.is_empty() {
@@ -52,16 +52,16 @@ pub(super) fn load(folder: &Arc<dyn Folder>, name: &Path) -> Result<Option<Log>,
     };
     // After a kill or a failed sync, readable data may not be durable. Sync it before appending
     // anything.
-    file.sync().map_err(|error| refused("write", name, error))?;
-    file.distrust_cache();
-    let length = file.len().map_err(|error| refused("read", name, error))?;
+    file.sync().map_err(|error| io_error("write", name, error))?;
+    file.drop_page_cache();
+    let length = file.len().map_err(|error| io_error("read", name, error))?;
     if length == 0 {
         return Err(damaged(name, "it is empty".into()));
     }
-    let mut rows = Rows::new();
+    let mut rows = MetadataRows::new();
     let current = match Segment::read(file.clone(), None, &mut rows) {
-        Err(Unusable::Foreign) => {
-            released::take_over(&**folder, &file, name)?;
+        Err(SegmentError::Foreign) => {
+            legacy::migrate(&**folder, &file, name)?;
             return load(folder, name);
         }
         read => read.map_err(|error| unusable(name, error))?,
@@ -74,7 +74,7 @@ pub(super) fn load(folder: &Arc<dyn Folder>, name: &Path) -> Result<Option<Log>,
     let mut log = Log {
         folder: folder.clone(),
         older: Vec::new(),
-        has_rest: length > current.end,
+        has_trailing_bytes: length > current.end,
         current,
         rows,
     };
@@ -104,12 +104,12 @@ fn read_older(log: &mut Log, numbers: &[u64], name: &Path) -> Result<(), OpenErr
         if number + 1 != next {
             break;
         }
-        let file = log.folder.open(Name::Older(number));
-        let Some(file) = file.map_err(|error| refused("open", path, error))? else { break };
-        let segment =
-            Segment::read(file, until, &mut Rows::new()).map_err(|error| unusable(path, error))?;
+        let file = log.folder.open(LogFileName::Older(number));
+        let Some(file) = file.map_err(|error| io_error("open", path, error))? else { break };
+        let segment = Segment::read(file, until, &mut MetadataRows::new())
+            .map_err(|error| unusable(path, error))?;
         if segment.number != number {
-            return Err(unusable(path, Unusable::Damaged));
+            return Err(unusable(path, SegmentError::Damaged));
         }
         (next, until) = (number, segment.first_frame());
         segments.push(Arc::new(segment));
@@ -125,7 +125,7 @@ fn read_older(log: &mut Log, numbers: &[u64], name: &Path) -> Result<(), OpenErr
 }
 
 /// Converts an I/O error to an [`OpenError`].
-pub(super) fn refused(action: &'static str, path: &Path, source: io::Error) -> OpenError {
+pub(super) fn io_error(action: &'static str, path: &Path, source: io::Error) -> OpenError {
     match source.kind() {
         // `path` is `<data directory>/raft/raft.db`.
         io::ErrorKind::ResourceBusy => {
@@ -137,16 +137,16 @@ pub(super) fn refused(action: &'static str, path: &Path, source: io::Error) -> O
 }
 
 pub(super) fn damaged(path: &Path, reason: String) -> OpenError {
-    OpenError::Damaged { path: path.into(), reason: format!("{reason}; {RESTORE}") }
+    OpenError::Damaged { path: path.into(), reason: format!("{reason}; {RESTORE_HINT}") }
 }
 
-fn unusable(path: &Path, error: Unusable) -> OpenError {
+fn unusable(path: &Path, error: SegmentError) -> OpenError {
     let reason = match error {
-        Unusable::Io(source) => return refused("read", path, source),
-        Unusable::Newer(format) => format!(
+        SegmentError::Io(source) => return io_error("read", path, source),
+        SegmentError::Newer(format) => format!(
             "it is a raft log of format {format}, which this release does not read; start the newer release again"
         ),
-        Unusable::Foreign | Unusable::Damaged => "it is damaged or no raft log".into(),
+        SegmentError::Foreign | SegmentError::Damaged => "it is damaged or no raft log".into(),
     };
     damaged(path, reason)
 }

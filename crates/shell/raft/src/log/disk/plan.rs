@@ -3,41 +3,41 @@
 
 use std::collections::BTreeMap;
 
-use super::{About, Change, frame::Item};
+use super::{Change, MetadataKey, frame::Item};
 
 /// The net effect of a batch of changes.
 #[derive(Debug, Default)]
 pub(super) struct Plan<'c> {
     /// Index at which a new segment must start, after a truncation or an index gap.
-    pub(super) begins: Option<u64>,
+    pub(super) new_segment_at: Option<u64>,
     /// Encoded consecutive entries.
     pub(super) entries: Vec<&'c [u8]>,
-    pub(super) rows: BTreeMap<About, &'c [u8]>,
+    pub(super) rows: BTreeMap<MetadataKey, &'c [u8]>,
 }
 
 impl<'c> Plan<'c> {
     /// Builds the plan for a log whose next index is `end`.
-    pub(super) fn of(changes: &'c [Change], end: u64) -> Self {
+    pub(super) fn new(changes: &'c [Change], end: u64) -> Self {
         let mut plan = Self::default();
         for change in changes {
-            let first = plan.begins.unwrap_or(end);
+            let first = plan.new_segment_at.unwrap_or(end);
             let next = first + plan.entries.len() as u64;
             match change {
                 Change::Set(row, bytes) => drop(plan.rows.insert(*row, bytes)),
                 Change::Append(index, bytes) => {
                     if *index != next {
-                        plan.go_on_at(*index, first);
+                        plan.continue_at(*index, first);
                     }
                     plan.entries.push(bytes);
                 }
                 Change::RemoveFrom(index) => {
                     if *index < next {
-                        plan.go_on_at(*index, first);
+                        plan.continue_at(*index, first);
                     }
                 }
                 Change::RemoveTo(index) => {
                     if *index >= next {
-                        plan.go_on_at(index + 1, first);
+                        plan.continue_at(index + 1, first);
                     }
                 }
             }
@@ -46,19 +46,19 @@ impl<'c> Plan<'c> {
     }
 
     /// Makes `index` the next entry's index. `first` is the index of the plan's first entry.
-    fn go_on_at(&mut self, index: u64, first: u64) {
-        match index.checked_sub(first).and_then(|kept| usize::try_from(kept).ok()) {
-            Some(kept) if kept <= self.entries.len() => self.entries.truncate(kept),
+    fn continue_at(&mut self, index: u64, first: u64) {
+        match index.checked_sub(first).and_then(|retained| usize::try_from(retained).ok()) {
+            Some(retained) if retained <= self.entries.len() => self.entries.truncate(retained),
             _ => {
                 self.entries.clear();
-                self.begins = Some(index);
+                self.new_segment_at = Some(index);
             }
         }
     }
 
     /// Returns the items of the frame to write.
     pub(super) fn items(&self) -> impl Iterator<Item = Item<'c>> {
-        let rows = self.rows.iter().map(|(row, bytes)| Item::About(*row, bytes));
+        let rows = self.rows.iter().map(|(row, bytes)| Item::Metadata(*row, bytes));
         rows.chain(self.entries.iter().map(|bytes| Item::Entry(bytes)))
     }
 }
@@ -72,8 +72,8 @@ mod tests {
     }
 
     fn outcome(changes: &[Change]) -> (Option<u64>, Vec<u8>) {
-        let plan = Plan::of(changes, 10);
-        (plan.begins, plan.entries.iter().map(|bytes| bytes[0]).collect())
+        let plan = Plan::new(changes, 10);
+        (plan.new_segment_at, plan.entries.iter().map(|bytes| bytes[0]).collect())
     }
 
     #[test]

@@ -7,8 +7,8 @@
 use std::{collections::BTreeMap, io, ops::Range, sync::Arc};
 
 use super::{
-    About,
-    folder::Bytes,
+    MetadataKey,
+    folder::RandomAccessFile,
     frame::{self, Frames, Item, u32_at, u64_at},
 };
 
@@ -16,7 +16,7 @@ const MAGIC: [u8; 8] = *b"PCNSLOG\n";
 /// Format version. Incremented when older releases cannot read the file.
 const FORMAT: u32 = 1;
 /// Header size in bytes: magic, format version, checksum and four `u64` fields.
-const HEADER: usize = 48;
+const HEADER_LEN: usize = 48;
 
 /// Minimum distance between seek points, in bytes.
 const STRIDE: u64 = 64 << 10;
@@ -26,12 +26,12 @@ const STRIDE: u64 = 64 << 10;
 const PREALLOCATED: u64 = 64 << 10;
 
 /// The log's metadata records.
-pub(super) type Rows = BTreeMap<About, Arc<[u8]>>;
+pub(super) type MetadataRows = BTreeMap<MetadataKey, Arc<[u8]>>;
 
 /// An open, indexed segment.
 #[derive(Clone, Debug)]
 pub(super) struct Segment {
-    pub(super) file: Arc<dyn Bytes>,
+    pub(super) file: Arc<dyn RandomAccessFile>,
     /// Sequence number, consecutive across segments.
     pub(super) number: u64,
     salt: u64,
@@ -43,12 +43,12 @@ pub(super) struct Segment {
     /// End offset of the preallocated space.
     allocated: u64,
     /// Sparse index of `(entry index, offset, frame number)`.
-    places: Vec<(u64, u64, u64)>,
+    seek_points: Vec<(u64, u64, u64)>,
 }
 
 /// Failure to read a file as a segment.
 #[derive(Debug)]
-pub(super) enum Unusable {
+pub(super) enum SegmentError {
     /// The magic number does not match.
     Foreign,
     /// The format version is newer than this release supports.
@@ -58,7 +58,7 @@ pub(super) enum Unusable {
     Io(io::Error),
 }
 
-impl From<io::Error> for Unusable {
+impl From<io::Error> for SegmentError {
     fn from(error: io::Error) -> Self {
         Self::Io(error)
     }
@@ -67,10 +67,10 @@ impl From<io::Error> for Unusable {
 impl Segment {
     /// Writes the header and the metadata to an empty file.
     pub(super) fn begin(
-        file: Arc<dyn Bytes>,
+        file: Arc<dyn RandomAccessFile>,
         (number, salt): (u64, u64),
         (first, first_frame): (u64, u64),
-        rows: &Rows,
+        rows: &MetadataRows,
     ) -> io::Result<Self> {
         let mut bytes = Vec::with_capacity(512);
         bytes.extend_from_slice(&MAGIC);
@@ -85,7 +85,7 @@ impl Segment {
             &mut bytes,
             salt,
             first_frame,
-            rows.iter().map(|(row, data)| Item::About(*row, data)),
+            rows.iter().map(|(row, data)| Item::Metadata(*row, data)),
         )?;
         file.write(0, &bytes)?;
         file.sync()?;
@@ -97,31 +97,31 @@ impl Segment {
             end: bytes.len() as u64,
             next_frame: first_frame + 1,
             allocated: 0,
-            places: vec![(first, HEADER as u64, first_frame)],
+            seek_points: vec![(first, HEADER_LEN as u64, first_frame)],
         })
     }
 
     /// Reads a segment and collects its metadata in `rows`. If `until` is given, all frames before
     /// it must be intact; otherwise the last frame may be torn.
     pub(super) fn read(
-        file: Arc<dyn Bytes>,
+        file: Arc<dyn RandomAccessFile>,
         until: Option<u64>,
-        rows: &mut Rows,
-    ) -> Result<Self, Unusable> {
+        rows: &mut MetadataRows,
+    ) -> Result<Self, SegmentError> {
         let length = file.len()?;
-        let mut header = [0; HEADER];
-        let there = (length as usize).min(HEADER);
-        file.read(0, &mut header[..there])?;
+        let mut header = [0; HEADER_LEN];
+        let available = (length as usize).min(HEADER_LEN);
+        file.read(0, &mut header[..available])?;
         if header[..8] != MAGIC {
-            return Err(Unusable::Foreign);
+            return Err(SegmentError::Foreign);
         }
         match u32_at(&header, 8) {
             Some(FORMAT) => {}
-            Some(newer) if newer > FORMAT => return Err(Unusable::Newer(newer)),
-            _ => return Err(Unusable::Damaged),
+            Some(newer) if newer > FORMAT => return Err(SegmentError::Newer(newer)),
+            _ => return Err(SegmentError::Damaged),
         }
-        if there < HEADER || u32_at(&header, 12) != Some(crc32fast::hash(&header[16..])) {
-            return Err(Unusable::Damaged);
+        if available < HEADER_LEN || u32_at(&header, 12) != Some(crc32fast::hash(&header[16..])) {
+            return Err(SegmentError::Damaged);
         }
         let [number, salt, first, first_frame] =
             [16, 24, 32, 40].map(|at| u64_at(&header, at).unwrap_or_default());
@@ -130,10 +130,10 @@ impl Segment {
             number,
             salt,
             entries: first..first,
-            end: HEADER as u64,
+            end: HEADER_LEN as u64,
             next_frame: first_frame,
             allocated: 0,
-            places: Vec::new(),
+            seek_points: Vec::new(),
         };
         let mut frames = Frames::new(&*file, salt, (segment.end, first_frame), length);
         while until.is_none_or(|until| frames.number < until) {
@@ -142,23 +142,23 @@ impl Segment {
             for item in items {
                 match item {
                     Item::Entry(_) => count += 1,
-                    Item::About(row, data) => drop(rows.insert(row, data.into())),
+                    Item::Metadata(row, data) => drop(rows.insert(row, data.into())),
                 }
             }
-            segment.appended(count, (frames.at, frames.number));
+            segment.record_append(count, (frames.at, frames.number));
         }
         // The first frame is synced before the file is renamed, so it must exist.
-        let is_cut = segment.next_frame == first_frame
+        let is_truncated = segment.next_frame == first_frame
             || until.is_some_and(|until| segment.next_frame != until);
-        if is_cut || (until.is_none() && frames.is_followed()?) {
-            return Err(Unusable::Damaged);
+        if is_truncated || (until.is_none() && frames.has_later_frame()?) {
+            return Err(SegmentError::Damaged);
         }
         Ok(segment)
     }
 
     /// Returns the number of the first frame.
     pub(super) fn first_frame(&self) -> Option<u64> {
-        self.places.first().map(|(.., frame)| *frame)
+        self.seek_points.first().map(|(.., frame)| *frame)
     }
 
     /// Encodes the next frame.
@@ -191,9 +191,9 @@ impl Segment {
     }
 
     /// Records an appended frame with `entries` entries that ends at offset `end`.
-    pub(super) fn appended(&mut self, entries: u64, (end, next_frame): (u64, u64)) {
-        if self.places.last().is_none_or(|(_, at, _)| self.end - at >= STRIDE) {
-            self.places.push((self.entries.end, self.end, self.next_frame));
+    pub(super) fn record_append(&mut self, entries: u64, (end, next_frame): (u64, u64)) {
+        if self.seek_points.last().is_none_or(|(_, at, _)| self.end - at >= STRIDE) {
+            self.seek_points.push((self.entries.end, self.end, self.next_frame));
         }
         self.entries.end += entries;
         (self.end, self.next_frame) = (end, next_frame);
@@ -206,8 +206,8 @@ impl Segment {
         mut each: impl FnMut(u64, &[u8]) -> io::Result<bool>,
     ) -> io::Result<bool> {
         let start = start.max(self.entries.start);
-        let after = self.places.partition_point(|(index, ..)| *index <= start);
-        let Some(&(mut index, at, number)) = self.places.get(after.saturating_sub(1)) else {
+        let after = self.seek_points.partition_point(|(index, ..)| *index <= start);
+        let Some(&(mut index, at, number)) = self.seek_points.get(after.saturating_sub(1)) else {
             return Ok(true);
         };
         let mut frames = Frames::new(&*self.file, self.salt, (at, number), self.end);

@@ -17,7 +17,7 @@ use crate::{
 };
 
 fn open(disk: &SimulatedDisk) -> Disk {
-    let disk = Disk::over("raft.db".into(), Arc::new(disk.clone())).unwrap();
+    let disk = Disk::open_in("raft.db".into(), Arc::new(disk.clone())).unwrap();
     Disk { segment_bytes: 2_000, ..disk }
 }
 
@@ -32,7 +32,7 @@ fn append(index: u64, term: u64) -> Change {
 
 fn purge(index: u64) -> [Change; 2] {
     let id = StoredLogId::from(&log_id(1, index));
-    [Change::Set(About::Purged, stored::encode(&id)), Change::RemoveTo(index)]
+    [Change::Set(MetadataKey::Purged, stored::encode(&id)), Change::RemoveTo(index)]
 }
 
 /// The terms of the entries by index, and the index of the next entry.
@@ -53,7 +53,7 @@ fn content(disk: &Disk) -> Content {
 #[derive(Clone, Debug)]
 struct Step {
     appended: u64,
-    taken_back: u64,
+    truncated: u64,
     purged: Option<u64>,
     reopens: bool,
 }
@@ -65,9 +65,9 @@ fn step() -> impl Strategy<Value = Step> {
         proptest::option::weighted(0.2, 0..40_u64),
         any::<bool>(),
     )
-        .prop_map(|(appended, taken_back, purged, reopens)| Step {
+        .prop_map(|(appended, truncated, purged, reopens)| Step {
             appended,
-            taken_back,
+            truncated,
             purged,
             reopens,
         })
@@ -89,7 +89,7 @@ proptest! {
             let term = term as u64 + 1;
             let before: Content = (terms.clone(), end);
             let mut changes = Vec::new();
-            let from = end.saturating_sub(step.taken_back).max(first);
+            let from = end.saturating_sub(step.truncated).max(first);
             if from < end {
                 changes.push(Change::RemoveFrom(from));
                 terms.split_off(&from);
@@ -101,21 +101,21 @@ proptest! {
                 terms.insert(index, term);
             }
             end += step.appended;
-            if let Some(kept) = step.purged {
+            if let Some(retained) = step.purged {
                 // Sometimes past the last entry, as after installing a snapshot.
-                let upto = (end + 5).saturating_sub(kept).max(first);
+                let upto = (end + 5).saturating_sub(retained).max(first);
                 changes.extend(purge(upto));
                 terms = terms.split_off(&(upto + 1));
                 first = upto + 1;
                 end = end.max(first);
             }
-            simulated.crash(seed ^ term, Arc::new(AtomicU64::new(0)));
+            simulated.record_crashes(seed ^ term, Arc::new(AtomicU64::new(0)));
             disk.commit(&changes).unwrap();
             let crashes = simulated.crashes();
             let after: Content = (terms.clone(), end);
             prop_assert_eq!(&content(&disk), &after);
             for crash in crashes {
-                let reopened = open(&SimulatedDisk::with(crash.image));
+                let reopened = open(&SimulatedDisk::from_image(crash.image));
                 let recovered = reopened.recover(None).err().map(|error| error.to_string());
                 prop_assert!(recovered.is_none_or(|error| !error.contains("is missing")));
                 let found = content(&reopened);
@@ -149,33 +149,35 @@ fn missing_segment_error_names_the_file() {
     for index in 0..40 {
         disk.commit(&[append(index, 1)]).unwrap();
     }
-    let whole = simulated.image();
-    let newest = whole.keys().filter(|name| matches!(name, Name::Older(_))).max().copied().unwrap();
-    let refused = |change: &dyn Fn(&mut Image)| {
-        let mut image = whole.clone();
+    let intact = simulated.image();
+    let newest =
+        intact.keys().filter(|name| matches!(name, LogFileName::Older(_))).max().copied().unwrap();
+    let open_error = |change: &dyn Fn(&mut Image)| {
+        let mut image = intact.clone();
         change(&mut image);
-        let opened = Disk::over("raft.db".into(), Arc::new(SimulatedDisk::with(image)));
+        let opened = Disk::open_in("raft.db".into(), Arc::new(SimulatedDisk::from_image(image)));
         opened.and_then(|disk| disk.recover(None)).unwrap_err().to_string()
     };
-    let said = refused(&|image| drop(image.remove(&Name::Current)));
-    assert!(said.starts_with("\"raft.db\" cannot be used: it is missing, but"), "{said}");
-    let said = refused(&|image| drop(image.remove(&newest)));
-    let missing = format!("{:?} cannot be used: it is missing", newest.beside("raft.db".as_ref()));
-    assert!(said.starts_with(&missing), "{said}");
+    let message = open_error(&|image| drop(image.remove(&LogFileName::Current)));
+    assert!(message.starts_with("\"raft.db\" cannot be used: it is missing, but"), "{message}");
+    let message = open_error(&|image| drop(image.remove(&newest)));
+    let missing = format!("{:?} cannot be used: it is missing", newest.to_path("raft.db".as_ref()));
+    assert!(message.starts_with(&missing), "{message}");
     // Rejected even if a snapshot covers the entries: Raft reads the log from its first entry.
-    let mut image = whole.clone();
-    image.remove(&Name::Older(1));
-    let said = open(&SimulatedDisk::with(image)).recover(Some(39)).unwrap_err().to_string();
-    assert!(said.starts_with("\"raft.db.1\" cannot be used: it is missing"), "{said}");
-    assert!(said.ends_with(RESTORE), "{said}");
-    let said = refused(&|image| {
+    let mut image = intact.clone();
+    image.remove(&LogFileName::Older(1));
+    let message =
+        open(&SimulatedDisk::from_image(image)).recover(Some(39)).unwrap_err().to_string();
+    assert!(message.starts_with("\"raft.db.1\" cannot be used: it is missing"), "{message}");
+    assert!(message.ends_with(RESTORE_HINT), "{message}");
+    let message = open_error(&|image| {
         let older = image.remove(&newest).unwrap();
-        image.insert(Name::Current, older.clone());
+        image.insert(LogFileName::Current, older.clone());
         image.insert(newest, older);
     });
-    assert!(said.contains("it is older than the part \"raft.db."), "{said}");
-    let said = refused(&|image| image.get_mut(&newest).unwrap()[100] ^= 1);
-    assert!(said.starts_with("\"raft.db.") && said.contains("it is damaged"), "{said}");
+    assert!(message.contains("it is older than the part \"raft.db."), "{message}");
+    let message = open_error(&|image| image.get_mut(&newest).unwrap()[100] ^= 1);
+    assert!(message.starts_with("\"raft.db.") && message.contains("it is damaged"), "{message}");
 }
 
 #[test]
@@ -187,8 +189,8 @@ fn segment_removals_per_commit_are_bounded() {
     }
     let before = simulated.image().len();
     disk.commit(&purge(199)).unwrap();
-    assert_eq!(simulated.image().len(), before - REMOVED_AT_ONCE);
-    assert!(disk.reclaimer.has_begun());
+    assert_eq!(simulated.image().len(), before - MAX_REMOVALS_PER_COMMIT);
+    assert!(disk.reclaimer.has_started());
     for _ in 0..before {
         disk.commit(&[]).unwrap();
     }
@@ -196,24 +198,24 @@ fn segment_removals_per_commit_are_bounded() {
 }
 
 /// Builds a legacy log (releases up to 3a3cf76) with entries from index 5.
-fn released() -> Image {
+fn legacy_image() -> Image {
     let simulated = SimulatedDisk::default();
-    let file = simulated.create(Name::Current).unwrap();
+    let file = simulated.create(LogFileName::Current).unwrap();
     let rows = [
         ("server", stored::encode(&77_u64)),
         ("vote", stored::encode(&StoredVote::from(&Vote::new(1, 77)))),
         ("purged", stored::encode(&StoredLogId::from(&log_id(1, 4)))),
     ];
     let entries = (5..900).map(|index| (index, stored::encode_entry(&entry(index, 1))));
-    released::tests::write(file, &rows, entries);
+    legacy::tests::write(file, &rows, entries);
     simulated.image()
 }
 
 #[test]
 fn legacy_migration_survives_crash_at_any_point() {
-    let image = released();
-    let simulated = SimulatedDisk::with(image);
-    simulated.crash(7, Arc::new(AtomicU64::new(0)));
+    let image = legacy_image();
+    let simulated = SimulatedDisk::from_image(image);
+    simulated.record_crashes(7, Arc::new(AtomicU64::new(0)));
     let disk = open(&simulated);
     let crashes = simulated.crashes();
     let expected: Content = ((5..900).map(|index| (index, 1)).collect(), 900);
@@ -221,25 +223,25 @@ fn legacy_migration_survives_crash_at_any_point() {
     assert_eq!(disk.recover(Some(4)).unwrap().server, 77);
     assert!(crashes.len() > 3, "{}", crashes.len());
     for crash in crashes {
-        let disk = open(&SimulatedDisk::with(crash.image));
+        let disk = open(&SimulatedDisk::from_image(crash.image));
         assert_eq!(content(&disk), expected);
         assert_eq!(disk.recover(Some(4)).unwrap().server, 77);
         disk.commit(&[append(900, 2)]).unwrap();
     }
     // A full disk leaves the legacy log intact.
-    let simulated = SimulatedDisk::with(released());
+    let simulated = SimulatedDisk::from_image(legacy_image());
     simulated.fill();
-    let refused = Disk::over("raft.db".into(), Arc::new(simulated.clone())).unwrap_err();
-    assert!(refused.to_string().contains("\"raft.db\": "), "{refused}");
-    simulated.make_room();
+    let open_error = Disk::open_in("raft.db".into(), Arc::new(simulated.clone())).unwrap_err();
+    assert!(open_error.to_string().contains("\"raft.db\": "), "{open_error}");
+    simulated.free_space();
     assert_eq!(content(&open(&simulated)), expected);
 }
 
 #[test]
 fn single_commit_has_small_overhead() {
     let simulated = SimulatedDisk::default();
-    let disk = Disk::over("raft.db".into(), Arc::new(simulated.clone())).unwrap();
-    let length = || simulated.image()[&Name::Current].len();
+    let disk = Disk::open_in("raft.db".into(), Arc::new(simulated.clone())).unwrap();
+    let length = || simulated.image()[&LogFileName::Current].len();
     let change = append(0, 1);
     let Change::Append(_, entry) = &change else { unreachable!() };
     let (before, entry) = (length(), entry.len());

@@ -4,7 +4,7 @@
 
 use std::{io, ops::Range, path::Path};
 
-use super::{Log, folder::Name};
+use super::{Log, folder::LogFileName};
 
 /// Read size, in bytes.
 const BLOCK: usize = 256 << 10;
@@ -25,7 +25,7 @@ pub(super) fn report(log: &Log, name: &Path) -> io::Result<()> {
     }
     // A full disk must not prevent the start.
     let copy = match copy(log, start..end) {
-        Ok(()) => Name::Dropped.beside(name).display().to_string(),
+        Ok(()) => LogFileName::Dropped.to_path(name).display().to_string(),
         Err(error) => format!("none ({error})"),
     };
     tracing::warn!(
@@ -40,7 +40,7 @@ pub(super) fn report(log: &Log, name: &Path) -> io::Result<()> {
 }
 
 fn copy(log: &Log, range: Range<u64>) -> io::Result<()> {
-    let (file, start) = (log.folder.create(Name::Dropped)?, range.start);
+    let (file, start) = (log.folder.create(LogFileName::Dropped)?, range.start);
     each_block(log, range, |at, block| file.write(at - start, block))?;
     file.sync()
 }

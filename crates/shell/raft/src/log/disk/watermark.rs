@@ -20,9 +20,9 @@ use std::{
 
 use super::{
     Log,
-    folder::{Bytes, Folder, Name},
+    folder::{Folder, LogFileName, RandomAccessFile},
     frame::{u32_at, u64_at},
-    opening::{damaged, refused},
+    opening::{damaged, io_error},
 };
 use crate::error::OpenError;
 
@@ -32,7 +32,7 @@ const LENGTH: usize = 20;
 /// Writer of the watermark file, which the first commit creates.
 #[derive(Debug, Default)]
 pub(super) struct Watermark {
-    file: OnceLock<Arc<dyn Bytes>>,
+    file: OnceLock<Arc<dyn RandomAccessFile>>,
     /// `true` if the last write failed.
     is_failing: AtomicBool,
 }
@@ -51,17 +51,17 @@ impl Watermark {
         if let Some(file) = self.file.get() {
             return file.write(0, bytes);
         }
-        let found = folder.open(Name::Watermark)?;
-        let file = found.map_or_else(|| folder.create(Name::Watermark), Ok)?;
+        let found = folder.open(LogFileName::Watermark)?;
+        let file = found.map_or_else(|| folder.create(LogFileName::Watermark), Ok)?;
         self.file.get_or_init(|| file).write(0, bytes)
     }
 }
 
 /// Rejects a log that is missing or ends before the watermark. `name` is the path of `raft.db`.
 pub(super) fn check(folder: &dyn Folder, log: Option<&Log>, name: &Path) -> Result<(), OpenError> {
-    let path = Name::Watermark.beside(name);
-    let failed = |error| refused("read", &path, error);
-    let Some(file) = folder.open(Name::Watermark).map_err(failed)? else { return Ok(()) };
+    let path = LogFileName::Watermark.to_path(name);
+    let failed = |error| io_error("read", &path, error);
+    let Some(file) = folder.open(LogFileName::Watermark).map_err(failed)? else { return Ok(()) };
     let Some(log) = log else {
         return Err(damaged(name, "it is missing, but this server has written to it".into()));
     };
@@ -96,6 +96,6 @@ fn encode(next_frame: u64, end: u64) -> [u8; LENGTH] {
 }
 
 fn decode(bytes: &[u8; LENGTH]) -> Option<(u64, u64)> {
-    let is_whole = u32_at(bytes, 0)? == crc32fast::hash(&bytes[4..]);
-    is_whole.then_some((u64_at(bytes, 4)?, u64_at(bytes, 12)?))
+    let is_valid = u32_at(bytes, 0)? == crc32fast::hash(&bytes[4..]);
+    is_valid.then_some((u64_at(bytes, 4)?, u64_at(bytes, 12)?))
 }

@@ -9,10 +9,10 @@ use std::{
     },
 };
 
-use super::super::disk::folder::{Bytes, Folder, Name};
+use super::super::disk::folder::{Folder, LogFileName, RandomAccessFile};
 
 /// All files of a disk.
-pub(crate) type Image = BTreeMap<Name, Vec<u8>>;
+pub(crate) type Image = BTreeMap<LogFileName, Vec<u8>>;
 
 /// Shared handle to the simulated disk.
 #[derive(Clone, Debug, Default)]
@@ -24,7 +24,7 @@ pub(crate) struct SimulatedDisk {
 #[derive(Debug, Default)]
 struct State {
     /// Contents visible to readers.
-    seen: Files,
+    visible: Files,
     /// Contents guaranteed to survive a crash.
     synced: Files,
     /// The writes that are not synced.
@@ -33,13 +33,13 @@ struct State {
     fails_syncs: bool,
     holds_syncs: bool,
     is_syncing: bool,
-    crashing: Option<Crashing>,
+    recorder: Option<CrashRecorder>,
 }
 
 /// Files addressed by number, like inodes, so they can be renamed and read after removal.
 #[derive(Clone, Debug, Default)]
 struct Files {
-    names: BTreeMap<Name, usize>,
+    names: BTreeMap<LogFileName, usize>,
     bytes: Vec<Vec<u8>>,
 }
 
@@ -58,7 +58,7 @@ impl Step {
 }
 
 impl Files {
-    fn of(image: Image) -> Self {
+    fn from_image(image: Image) -> Self {
         let names = image.keys().copied().zip(0..).collect();
         Self { names, bytes: image.into_values().collect() }
     }
@@ -83,8 +83,8 @@ impl Files {
 }
 
 #[derive(Debug)]
-struct Crashing {
-    chance: u64,
+struct CrashRecorder {
+    rng_state: u64,
     acknowledged: Arc<AtomicU64>,
     crashes: Vec<Crash>,
 }
@@ -98,30 +98,31 @@ pub(crate) struct Crash {
 }
 
 impl SimulatedDisk {
-    pub(crate) fn with(image: Image) -> Self {
+    pub(crate) fn from_image(image: Image) -> Self {
         let disk = Self::default();
         disk.replace(image);
         disk
     }
 
     /// Starts recording the images that crashes at random points would leave.
-    pub(crate) fn crash(&self, seed: u64, acknowledged: Arc<AtomicU64>) {
-        self.state().crashing = Some(Crashing { chance: seed, acknowledged, crashes: Vec::new() });
+    pub(crate) fn record_crashes(&self, seed: u64, acknowledged: Arc<AtomicU64>) {
+        self.state().recorder =
+            Some(CrashRecorder { rng_state: seed, acknowledged, crashes: Vec::new() });
     }
 
     pub(crate) fn crashes(&self) -> Vec<Crash> {
-        self.state().crashing.take().unwrap().crashes
+        self.state().recorder.take().unwrap().crashes
     }
 
     pub(crate) fn image(&self) -> Image {
-        self.state().seen.image()
+        self.state().visible.image()
     }
 
     pub(crate) fn fill(&self) {
         self.state().is_full = true;
     }
 
-    pub(crate) fn make_room(&self) {
+    pub(crate) fn free_space(&self) {
         self.state().is_full = false;
     }
 
@@ -129,8 +130,8 @@ impl SimulatedDisk {
     pub(crate) fn replace(&self, image: Image) {
         let mut state = self.state();
         state.unsynced.clear();
-        state.synced = Files::of(image);
-        state.seen = state.synced.clone();
+        state.synced = Files::from_image(image);
+        state.visible = state.synced.clone();
     }
 
     /// Makes all later syncs fail, as with bad sectors.
@@ -138,7 +139,7 @@ impl SimulatedDisk {
         self.state().fails_syncs = true;
     }
 
-    pub(crate) fn mend_syncs(&self) {
+    pub(crate) fn restore_syncs(&self) {
         self.state().fails_syncs = false;
     }
 
@@ -152,7 +153,7 @@ impl SimulatedDisk {
     }
 
     /// Waits until a sync has begun and is being held.
-    pub(crate) fn sync_begun(&self) {
+    pub(crate) fn wait_for_sync(&self) {
         let waited = self.changed.wait_while(self.state(), |state| !state.is_syncing);
         drop(waited.unwrap());
     }
@@ -164,7 +165,7 @@ impl SimulatedDisk {
 
 impl State {
     fn step(&mut self, step: Step) {
-        self.seen.apply(&step);
+        self.visible.apply(&step);
         self.unsynced.push(step);
         self.maybe_crash();
     }
@@ -173,21 +174,21 @@ impl State {
     /// reaches the disk.
     fn maybe_crash(&mut self) {
         const SECTOR: usize = 512;
-        let Some(crashing) = &mut self.crashing else { return };
-        if !random(&mut crashing.chance).is_multiple_of(2) {
+        let Some(recorder) = &mut self.recorder else { return };
+        if !random(&mut recorder.rng_state).is_multiple_of(2) {
             return;
         }
         let mut image = self.synced.clone();
-        let keeps_all = random(&mut crashing.chance).is_multiple_of(3);
+        let keeps_all = random(&mut recorder.rng_state).is_multiple_of(3);
         for step in &self.unsynced {
-            match (random(&mut crashing.chance) % 4, step) {
+            match (random(&mut recorder.rng_state) % 4, step) {
                 // Changes of a file's length always reach the disk in order.
                 (_, Step::Length(..)) => image.apply(step),
                 _ if keeps_all => image.apply(step),
                 (0, _) => {}
                 (1, Step::Write(file, at, bytes)) => {
                     for (sector, part) in bytes.chunks(SECTOR).enumerate() {
-                        if random(&mut crashing.chance).is_multiple_of(2) {
+                        if random(&mut recorder.rng_state).is_multiple_of(2) {
                             image.apply(&Step::Write(*file, at + sector * SECTOR, part.into()));
                         }
                     }
@@ -195,15 +196,15 @@ impl State {
                 _ => image.apply(step),
             }
         }
-        let acknowledged = crashing.acknowledged.load(Ordering::SeqCst);
-        crashing.crashes.push(Crash { image: image.image(), acknowledged });
+        let acknowledged = recorder.acknowledged.load(Ordering::SeqCst);
+        recorder.crashes.push(Crash { image: image.image(), acknowledged });
     }
 
     /// Applies a directory change, which is durable immediately. A crash may occur before or after
     /// it.
-    fn name(&mut self, change: impl Fn(&mut BTreeMap<Name, usize>)) {
+    fn name(&mut self, change: impl Fn(&mut BTreeMap<LogFileName, usize>)) {
         self.maybe_crash();
-        change(&mut self.seen.names);
+        change(&mut self.visible.names);
         change(&mut self.synced.names);
         self.maybe_crash();
     }
@@ -219,15 +220,17 @@ fn random(state: &mut u64) -> u64 {
 }
 
 impl Folder for SimulatedDisk {
-    fn open(&self, name: Name) -> io::Result<Option<Arc<dyn Bytes>>> {
-        let file = self.state().seen.names.get(&name).copied();
-        Ok(file.map(|file| Arc::new(SimulatedFile { disk: self.clone(), file }) as Arc<dyn Bytes>))
+    fn open(&self, name: LogFileName) -> io::Result<Option<Arc<dyn RandomAccessFile>>> {
+        let file = self.state().visible.names.get(&name).copied();
+        Ok(file.map(|file| {
+            Arc::new(SimulatedFile { disk: self.clone(), file }) as Arc<dyn RandomAccessFile>
+        }))
     }
 
-    fn create(&self, name: Name) -> io::Result<Arc<dyn Bytes>> {
+    fn create(&self, name: LogFileName) -> io::Result<Arc<dyn RandomAccessFile>> {
         let mut state = self.state();
-        let file = state.seen.bytes.len();
-        state.seen.bytes.push(Vec::new());
+        let file = state.visible.bytes.len();
+        state.visible.bytes.push(Vec::new());
         state.synced.bytes.push(Vec::new());
         state.name(|names| {
             names.insert(name, file);
@@ -235,9 +238,9 @@ impl Folder for SimulatedDisk {
         Ok(Arc::new(SimulatedFile { disk: self.clone(), file }))
     }
 
-    fn rename(&self, from: Name, to: Name) -> io::Result<()> {
+    fn rename(&self, from: LogFileName, to: LogFileName) -> io::Result<()> {
         let mut state = self.state();
-        let file = *state.seen.names.get(&from).ok_or(io::ErrorKind::NotFound)?;
+        let file = *state.visible.names.get(&from).ok_or(io::ErrorKind::NotFound)?;
         state.name(|names| {
             names.remove(&from);
             names.insert(to, file);
@@ -245,18 +248,20 @@ impl Folder for SimulatedDisk {
         Ok(())
     }
 
-    fn remove(&self, name: Name) -> io::Result<()> {
+    fn remove(&self, name: LogFileName) -> io::Result<()> {
         self.state().name(|names| {
             names.remove(&name);
         });
         Ok(())
     }
 
-    fn older(&self) -> io::Result<Vec<u64>> {
-        let names = self.state().seen.names.clone();
+    fn older_segments(&self) -> io::Result<Vec<u64>> {
+        let names = self.state().visible.names.clone();
         Ok(names
             .into_keys()
-            .filter_map(|name| if let Name::Older(number) = name { Some(number) } else { None })
+            .filter_map(
+                |name| if let LogFileName::Older(number) = name { Some(number) } else { None },
+            )
             .collect())
     }
 }
@@ -267,17 +272,17 @@ struct SimulatedFile {
     file: usize,
 }
 
-impl Bytes for SimulatedFile {
+impl RandomAccessFile for SimulatedFile {
     fn len(&self) -> io::Result<u64> {
-        Ok(self.disk.state().seen.bytes[self.file].len() as u64)
+        Ok(self.disk.state().visible.bytes[self.file].len() as u64)
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
         let state = self.disk.state();
         let start = offset as usize;
         let end = start.checked_add(out.len()).ok_or(io::ErrorKind::UnexpectedEof)?;
-        let there = state.seen.bytes[self.file].get(start..end);
-        out.copy_from_slice(there.ok_or(io::ErrorKind::UnexpectedEof)?);
+        let slice = state.visible.bytes[self.file].get(start..end);
+        out.copy_from_slice(slice.ok_or(io::ErrorKind::UnexpectedEof)?);
         Ok(())
     }
 
@@ -288,7 +293,7 @@ impl Bytes for SimulatedFile {
 
     fn preallocate(&self, range: std::ops::Range<u64>) {
         let mut state = self.disk.state();
-        if !state.is_full && state.seen.bytes[self.file].len() < range.end as usize {
+        if !state.is_full && state.visible.bytes[self.file].len() < range.end as usize {
             state.step(Step::Length(self.file, range.end as usize));
         }
     }

@@ -23,7 +23,7 @@ fn writing_process() {
         tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
     runtime.unwrap().block_on(async {
         let consensus =
-            opened(Options { snapshot_after_bytes: 200_000, ..options(directory.as_ref()) })
+            open_ready(Options { snapshot_after_bytes: 200_000, ..options(directory.as_ref()) })
                 .await
                 .unwrap();
         let begin = keys(&consensus.store(), "").len();
@@ -33,10 +33,10 @@ fn writing_process() {
                 for number in begin.. {
                     let key = format!("{writer}/{number}");
                     if let Err(error) = try_put(&consensus, &key, &[7; 300]).await {
-                        say(&format!("refused {error}"));
+                        print_line(&format!("refused {error}"));
                         return;
                     }
-                    say(&format!("acknowledged {key}"));
+                    print_line(&format!("acknowledged {key}"));
                 }
             })
         });
@@ -46,7 +46,7 @@ fn writing_process() {
     });
 }
 
-fn say(line: &str) {
+fn print_line(line: &str) {
     writeln!(io::stdout().lock(), "\n{line}").unwrap();
 }
 
@@ -55,7 +55,7 @@ pub(super) struct Writer {
     child: Child,
     lines: io::Lines<BufReader<ChildStdout>>,
     pub(super) acknowledged: Vec<String>,
-    pub(super) refusals: Vec<String>,
+    pub(super) errors: Vec<String>,
 }
 
 impl Writer {
@@ -74,7 +74,7 @@ impl Writer {
             .spawn()
             .unwrap();
         let lines = BufReader::new(child.stdout.take().unwrap()).lines();
-        Self { child, lines, acknowledged: Vec::new(), refusals: Vec::new() }
+        Self { child, lines, acknowledged: Vec::new(), errors: Vec::new() }
     }
 
     /// Reads the process's output until it contains `count` more acknowledgements or ends.
@@ -85,8 +85,8 @@ impl Writer {
             let line = line.unwrap();
             if let Some(key) = line.strip_prefix("acknowledged ") {
                 self.acknowledged.push(key.into());
-            } else if let Some(refusal) = line.strip_prefix("refused ") {
-                self.refusals.push(refusal.into());
+            } else if let Some(error) = line.strip_prefix("refused ") {
+                self.errors.push(error.into());
             }
         }
     }
@@ -108,11 +108,11 @@ impl Writer {
 
     pub(super) fn kill(mut self) -> Vec<String> {
         self.child.kill().unwrap();
-        self.end()
+        self.wait_for_exit()
     }
 
     /// Waits for the process to exit and returns all acknowledged keys.
-    pub(super) fn end(&mut self) -> Vec<String> {
+    pub(super) fn wait_for_exit(&mut self) -> Vec<String> {
         self.read(usize::MAX - self.acknowledged.len());
         self.child.wait().unwrap();
         std::mem::take(&mut self.acknowledged)
@@ -127,10 +127,10 @@ async fn acknowledged_writes_survive_kill() {
         let mut writer = Writer::start(directory.path(), "");
         writer.read(50 + 170 * round);
         acknowledged.extend(writer.kill());
-        let consensus = started(directory.path()).await;
-        let there = keys(&consensus.store(), "");
+        let consensus = start_in(directory.path()).await;
+        let stored = keys(&consensus.store(), "");
         for key in &acknowledged {
-            assert!(there.contains_key(key), "round {round}: {key} was acknowledged");
+            assert!(stored.contains_key(key), "round {round}: {key} was acknowledged");
         }
         consensus.shutdown().await;
     }
@@ -150,11 +150,11 @@ async fn point_in_time_copy_contains_acknowledged_writes() {
         copy(directory.path(), copied.path());
         writer.signal(Signal::CONT);
 
-        let consensus = started(copied.path()).await;
-        let there = keys(&consensus.store(), "");
+        let consensus = start_in(copied.path()).await;
+        let stored = keys(&consensus.store(), "");
         for key in &before {
             assert!(
-                there.contains_key(key),
+                stored.contains_key(key),
                 "round {round}: {key} was acknowledged before the copy"
             );
         }

@@ -7,7 +7,7 @@ use super::*;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn acknowledged_writes_survive_restart() {
     let directory = tempfile::tempdir().unwrap();
-    let consensus = started(directory.path()).await;
+    let consensus = start_in(directory.path()).await;
     let writers: Vec<_> = (0..20)
         .map(|writer| {
             let consensus = consensus.clone();
@@ -26,7 +26,7 @@ async fn acknowledged_writes_survive_restart() {
     let term = consensus.leadership().borrow().term;
     consensus.shutdown().await;
 
-    let consensus = started(directory.path()).await;
+    let consensus = start_in(directory.path()).await;
     // Even the first read after startup sees every write.
     assert_eq!(keys(&consensus.store(), ""), before);
     assert_eq!(consensus.store().index(), index);
@@ -38,7 +38,7 @@ async fn acknowledged_writes_survive_restart() {
 
 #[tokio::test]
 async fn write_is_visible_once_acknowledged() {
-    let consensus = opened(Options::new(Storage::Memory, ADDRESS)).await.unwrap();
+    let consensus = open_ready(Options::new(Storage::Memory, ADDRESS)).await.unwrap();
     for number in 0..200 {
         let key = number.to_string();
         put(&consensus, &key, b"x").await;
@@ -50,7 +50,7 @@ async fn write_is_visible_once_acknowledged() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_writers_share_commits() {
     let directory = tempfile::tempdir().unwrap();
-    let consensus = started(directory.path()).await;
+    let consensus = start_in(directory.path()).await;
     let before = consensus.counters();
     let writers: Vec<_> = (0..100)
         .map(|writer| {
@@ -78,7 +78,7 @@ async fn log_time_is_monotonic() {
     let directory = tempfile::tempdir().unwrap();
     let mut last = 0;
     for _ in 0..2 {
-        let consensus = started(directory.path()).await;
+        let consensus = start_in(directory.path()).await;
         for number in 0..20 {
             put(&consensus, &number.to_string(), b"").await;
             let now = consensus.store().now();
@@ -91,10 +91,10 @@ async fn log_time_is_monotonic() {
 
 #[tokio::test]
 async fn cancelled_caller_does_not_undo_its_write() {
-    let consensus = opened(Options::new(Storage::Memory, ADDRESS)).await.unwrap();
+    let consensus = open_ready(Options::new(Storage::Memory, ADDRESS)).await.unwrap();
     let mut subscription = consensus.subscribe();
-    let given_up = consensus.clone();
-    let write = tokio::spawn(async move { try_put(&given_up, "key", b"value").await });
+    let cancelled = consensus.clone();
+    let write = tokio::spawn(async move { try_put(&cancelled, "key", b"value").await });
     // Let the write start, then cancel its caller.
     tokio::task::yield_now().await;
     write.abort();
@@ -104,23 +104,23 @@ async fn cancelled_caller_does_not_undo_its_write() {
     while touched == 0 {
         touched += usize::from(subscription.next().await.is_some());
     }
-    let there = keys(&consensus.store(), "");
+    let stored = keys(&consensus.store(), "");
     let expected: BTreeMap<String, Vec<u8>> = [("key", &b"value"[..]), ("other", b"")]
         .map(|(key, value)| (key.to_owned(), value.to_vec()))
         .into();
-    assert!(there.iter().all(|row| expected.get_key_value(row.0) == Some(row)), "{there:?}");
+    assert!(stored.iter().all(|row| expected.get_key_value(row.0) == Some(row)), "{stored:?}");
     consensus.shutdown().await;
 }
 
 #[tokio::test]
 async fn dropping_handle_unlocks_data_directory() {
     let directory = tempfile::tempdir().unwrap();
-    let consensus = started(directory.path()).await;
+    let consensus = start_in(directory.path()).await;
     put(&consensus, "key", b"").await;
     drop(consensus);
-    let deadline = rt::now() + PATIENCE;
+    let deadline = rt::now() + TEST_TIMEOUT;
     let consensus = loop {
-        match opened(options(directory.path())).await {
+        match open_ready(options(directory.path())).await {
             Ok(consensus) => break consensus,
             Err(OpenError::InUse { .. }) if rt::now() < deadline => tokio::task::yield_now().await,
             Err(error) => panic!("{error}"),

@@ -3,14 +3,14 @@
 
 use super::{crash::Writer, *};
 
-async fn assert_there(directory: &Path, acknowledged: &[String]) {
-    let consensus = started(directory).await;
-    let there = keys(&consensus.store(), "");
+async fn assert_recovered(directory: &Path, acknowledged: &[String]) {
+    let consensus = start_in(directory).await;
+    let stored = keys(&consensus.store(), "");
     for key in acknowledged {
-        assert!(there.contains_key(key), "{key} of {} was acknowledged", acknowledged.len());
+        assert!(stored.contains_key(key), "{key} of {} was acknowledged", acknowledged.len());
     }
     // Each of the four writers may have had one more write in flight.
-    assert!(there.len() <= acknowledged.len() + 4, "{} {}", there.len(), acknowledged.len());
+    assert!(stored.len() <= acknowledged.len() + 4, "{} {}", stored.len(), acknowledged.len());
     consensus.shutdown().await;
 }
 
@@ -20,14 +20,14 @@ async fn failed_commit_is_not_acknowledged_and_reports_cause() {
         let directory = tempfile::tempdir().unwrap();
         // The hundredth call and all after it fail.
         let mut writer = Writer::start(directory.path(), &format!("{point}=100*off->return"));
-        let acknowledged = writer.end();
+        let acknowledged = writer.wait_for_exit();
         assert!(acknowledged.len() > 50, "{point}: {}", acknowledged.len());
-        assert_eq!(writer.refusals.len(), 4);
-        for refusal in &writer.refusals {
-            assert!(refusal.contains(": cannot write \""), "{refusal}");
-            assert!(refusal.ends_with("and writes will resume automatically"), "{refusal}");
+        assert_eq!(writer.errors.len(), 4);
+        for error in &writer.errors {
+            assert!(error.contains(": cannot write \""), "{error}");
+            assert!(error.ends_with("and writes will resume automatically"), "{error}");
         }
-        assert_there(directory.path(), &acknowledged).await;
+        assert_recovered(directory.path(), &acknowledged).await;
     }
 }
 
@@ -36,9 +36,9 @@ async fn acknowledged_writes_survive_panic_at_commit() {
     for point in ["raft-before-commit", "raft-after-commit"] {
         let directory = tempfile::tempdir().unwrap();
         let mut writer = Writer::start(directory.path(), &format!("{point}=60*off->panic"));
-        let acknowledged = writer.end();
+        let acknowledged = writer.wait_for_exit();
         assert!(acknowledged.len() > 30, "{point}: {}", acknowledged.len());
-        assert_there(directory.path(), &acknowledged).await;
+        assert_recovered(directory.path(), &acknowledged).await;
     }
 }
 
@@ -47,12 +47,12 @@ async fn write_and_sync_errors_name_file_and_lose_nothing() {
     for (point, after) in [("raft-file-write", 100), ("raft-file-sync", 100)] {
         let directory = tempfile::tempdir().unwrap();
         let mut writer = Writer::start(directory.path(), &format!("{point}={after}*off->return"));
-        let acknowledged = writer.end();
+        let acknowledged = writer.wait_for_exit();
         assert!(acknowledged.len() >= 20, "{point}: {}", acknowledged.len());
-        assert_eq!(writer.refusals.len(), 4, "{point}");
-        for refusal in &writer.refusals {
-            assert!(refusal.contains("raft.db\": "), "{refusal}");
+        assert_eq!(writer.errors.len(), 4, "{point}");
+        for error in &writer.errors {
+            assert!(error.contains("raft.db\": "), "{error}");
         }
-        assert_there(directory.path(), &acknowledged).await;
+        assert_recovered(directory.path(), &acknowledged).await;
     }
 }

@@ -17,7 +17,7 @@ fn memory_process() {
     runtime.unwrap().block_on(async {
         let options =
             Options { snapshot_after_bytes: 10_000, ..Options::new(Storage::Memory, ADDRESS) };
-        let consensus = opened(options).await.unwrap();
+        let consensus = open_ready(options).await.unwrap();
         for number in 0..200 {
             put(&consensus, &number.to_string(), &[7; 500]).await;
         }
@@ -25,7 +25,7 @@ fn memory_process() {
         assert!(consensus.counters().snapshots > 0, "snapshots are versions in memory");
         for file in fs::read_dir("/proc/self/fd").unwrap() {
             let target = fs::read_link(file.unwrap().path()).unwrap_or_default();
-            let is_file = fs::metadata(&target).is_ok_and(|about| about.is_file());
+            let is_file = fs::metadata(&target).is_ok_and(|metadata| metadata.is_file());
             assert!(!is_file, "{} is open", target.display());
         }
         consensus.shutdown().await;
@@ -50,8 +50,8 @@ fn nothing_is_written_to_disk() {
 
 #[tokio::test]
 async fn in_memory_instances_are_isolated() {
-    let first = opened(Options::new(Storage::Memory, ADDRESS)).await.unwrap();
-    let second = opened(Options::new(Storage::Memory, ADDRESS)).await.unwrap();
+    let first = open_ready(Options::new(Storage::Memory, ADDRESS)).await.unwrap();
+    let second = open_ready(Options::new(Storage::Memory, ADDRESS)).await.unwrap();
     put(&first, "key", b"").await;
     assert!(keys(&second.store(), "").is_empty());
     first.shutdown().await;

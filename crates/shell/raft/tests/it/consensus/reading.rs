@@ -7,7 +7,7 @@ use super::*;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_blocked_reader_wakes_for_its_rows_only() {
-    let consensus = opened(Options::new(Storage::Memory, ADDRESS)).await.unwrap();
+    let consensus = open_ready(Options::new(Storage::Memory, ADDRESS)).await.unwrap();
     put(&consensus, "mine/a", b"1").await;
     let query = query::KvList { tenancy: Tenancy::default(), prefix: "mine/".into() };
     let (_, _, dependencies) = consensus.store().query_tracked(&query);
@@ -26,7 +26,7 @@ async fn a_blocked_reader_wakes_for_its_rows_only() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_change_is_missed_by_a_blocking_query() {
     const LAST: u32 = 300;
-    let consensus = opened(Options::new(Storage::Memory, ADDRESS)).await.unwrap();
+    let consensus = open_ready(Options::new(Storage::Memory, ADDRESS)).await.unwrap();
     let readers: Vec<_> = (0..10)
         .map(|_| {
             let consensus = consensus.clone();
@@ -39,7 +39,7 @@ async fn no_change_is_missed_by_a_blocking_query() {
                     let (entry, index, _) = consensus.store().query_tracked(&query);
                     if index == seen.1 {
                         let woken =
-                            rt::timeout_at(rt::now() + PATIENCE, registration.changed()).await;
+                            rt::timeout_at(rt::now() + TEST_TIMEOUT, registration.changed()).await;
                         woken.unwrap_or_else(|_| panic!("asleep at {seen:?}"));
                         continue;
                     }
@@ -61,7 +61,7 @@ async fn no_change_is_missed_by_a_blocking_query() {
 
 #[tokio::test]
 async fn subscriber_receives_every_batch() {
-    let consensus = opened(Options::new(Storage::Memory, ADDRESS)).await.unwrap();
+    let consensus = open_ready(Options::new(Storage::Memory, ADDRESS)).await.unwrap();
     let mut subscription = consensus.subscribe();
     put(&consensus, "a", b"").await;
     put(&consensus, "b", b"").await;
@@ -79,7 +79,7 @@ async fn subscriber_receives_every_batch() {
 
 #[tokio::test]
 async fn reads_work_after_shutdown() {
-    let consensus = opened(Options::new(Storage::Memory, ADDRESS)).await.unwrap();
+    let consensus = open_ready(Options::new(Storage::Memory, ADDRESS)).await.unwrap();
     put(&consensus, "a", b"").await;
     consensus.shutdown().await;
     assert_eq!(keys(&consensus.store(), "").len(), 1);

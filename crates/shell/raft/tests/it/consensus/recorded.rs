@@ -25,12 +25,12 @@ async fn record() {
         fs::remove_dir_all(&directory).unwrap();
     }
     let options = Options { snapshot_after_bytes: 1_000, ..options(&directory) };
-    let consensus = opened(options).await.unwrap();
+    let consensus = open_ready(options).await.unwrap();
     let mut expected = expected().into_iter();
     for (key, value) in expected.by_ref().take(5) {
         put(&consensus, &key, &value).await;
     }
-    let deadline = rt::now() + PATIENCE;
+    let deadline = rt::now() + TEST_TIMEOUT;
     while consensus.counters().snapshots == 0 {
         assert!(rt::now() < deadline, "five keys are enough for a snapshot");
         tokio::task::yield_now().await;
@@ -50,7 +50,7 @@ async fn opens_data_directory_of_every_release() {
         assert!(files(&release.join("raft")).iter().any(|name| name.starts_with("snapshot-")));
         let directory = tempfile::tempdir().unwrap();
         copy(&release, directory.path());
-        let consensus = started(directory.path()).await;
+        let consensus = start_in(directory.path()).await;
         assert_eq!(keys(&consensus.store(), ""), expected(), "{}", release.display());
         put(&consensus, "after", b"").await;
         consensus.shutdown().await;

@@ -4,15 +4,15 @@ use std::fs;
 
 use super::*;
 
-fn small(directory: &Path) -> Options {
+fn frequent_snapshots(directory: &Path) -> Options {
     Options { snapshot_after_bytes: 50_000, ..options(directory) }
 }
 
-/// Writes until `wanted` snapshots have been written. Returns the number of writes.
-async fn write_until_snapshots(consensus: &Consensus, wanted: u64) -> u32 {
+/// Writes until `target` snapshots have been written. Returns the number of writes.
+async fn write_until_snapshots(consensus: &Consensus, target: u64) -> u32 {
     let mut written = 0_u32;
-    let deadline = rt::now() + PATIENCE;
-    while consensus.counters().snapshots < wanted {
+    let deadline = rt::now() + TEST_TIMEOUT;
+    while consensus.counters().snapshots < target {
         assert!(rt::now() < deadline, "no snapshot after {written} writes");
         put(consensus, &format!("key/{}", written % 20), &written.to_be_bytes().repeat(100)).await;
         written += 1;
@@ -30,7 +30,7 @@ fn snapshots(directory: &Path) -> Vec<String> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn startup_restores_latest_snapshot_and_replays_log() {
     let directory = tempfile::tempdir().unwrap();
-    let consensus = opened(small(directory.path())).await.unwrap();
+    let consensus = open_ready(frequent_snapshots(directory.path())).await.unwrap();
     let written = write_until_snapshots(&consensus, 8).await;
     put(&consensus, "last", b"").await;
     let (before, index) = (keys(&consensus.store(), ""), consensus.store().index());
@@ -41,7 +41,7 @@ async fn startup_restores_latest_snapshot_and_replays_log() {
     assert!((600..1500).contains(&written), "by bytes: {written} writes");
     assert!(log < 2_000_000, "the log is purged: {log} bytes");
 
-    let consensus = opened(small(directory.path())).await.unwrap();
+    let consensus = open_ready(frequent_snapshots(directory.path())).await.unwrap();
     assert_eq!(keys(&consensus.store(), ""), before);
     assert_eq!(consensus.store().index(), index);
     write_until_snapshots(&consensus, 2).await;
@@ -51,7 +51,7 @@ async fn startup_restores_latest_snapshot_and_replays_log() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn corrupt_snapshot_is_rejected_and_safe_to_remove() {
     let directory = tempfile::tempdir().unwrap();
-    let consensus = opened(small(directory.path())).await.unwrap();
+    let consensus = open_ready(frequent_snapshots(directory.path())).await.unwrap();
     write_until_snapshots(&consensus, 5).await;
     let before = keys(&consensus.store(), "");
     consensus.shutdown().await;
@@ -66,7 +66,7 @@ async fn corrupt_snapshot_is_rejected_and_safe_to_remove() {
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
     fs::write(&newest, bytes).unwrap();
-    let error = Consensus::open(small(directory.path())).await.unwrap_err();
+    let error = Consensus::open(frequent_snapshots(directory.path())).await.unwrap_err();
     assert_eq!(
         error.to_string(),
         format!(
@@ -76,7 +76,7 @@ async fn corrupt_snapshot_is_rejected_and_safe_to_remove() {
     );
 
     fs::remove_file(&newest).unwrap();
-    let consensus = opened(small(directory.path())).await.unwrap();
+    let consensus = open_ready(frequent_snapshots(directory.path())).await.unwrap();
     assert_eq!(keys(&consensus.store(), ""), before);
     consensus.shutdown().await;
 
@@ -84,25 +84,28 @@ async fn corrupt_snapshot_is_rejected_and_safe_to_remove() {
     for name in snapshots(directory.path()) {
         fs::remove_file(directory.path().join("raft").join(name)).unwrap();
     }
-    let error = Consensus::open(small(directory.path())).await.unwrap_err().to_string();
+    let error =
+        Consensus::open(frequent_snapshots(directory.path())).await.unwrap_err().to_string();
     assert!(error.contains("raft.db\" cannot be used: it begins after entry "), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn missing_log_is_not_recreated_beside_snapshots() {
     let directory = tempfile::tempdir().unwrap();
-    let consensus = opened(small(directory.path())).await.unwrap();
+    let consensus = open_ready(frequent_snapshots(directory.path())).await.unwrap();
     write_until_snapshots(&consensus, 1).await;
     consensus.shutdown().await;
     fs::remove_file(directory.path().join("raft/raft.db")).unwrap();
-    let error = Consensus::open(small(directory.path())).await.unwrap_err().to_string();
+    let error =
+        Consensus::open(frequent_snapshots(directory.path())).await.unwrap_err().to_string();
     assert!(
         error.contains("raft.db\" cannot be used: it is missing, but this server has written"),
         "{error}"
     );
     // Earlier releases left no watermark.
     fs::remove_file(directory.path().join("raft/raft.db.watermark")).unwrap();
-    let error = Consensus::open(small(directory.path())).await.unwrap_err().to_string();
+    let error =
+        Consensus::open(frequent_snapshots(directory.path())).await.unwrap_err().to_string();
     assert!(error.contains("it is empty, but there is a snapshot"), "{error}");
 }
 
@@ -111,7 +114,7 @@ async fn missing_log_is_not_recreated_beside_snapshots() {
 async fn log_size_on_disk_is_bounded() {
     let directory = tempfile::tempdir().unwrap();
     let options = Options { snapshot_after_bytes: 1 << 20, ..options(directory.path()) };
-    let consensus = opened(options).await.unwrap();
+    let consensus = open_ready(options).await.unwrap();
     for number in 0..400_u32 {
         put(&consensus, &format!("key/{}", number % 10), &[number as u8; 100_000]).await;
     }

@@ -9,12 +9,12 @@ use raft::rt;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::providers::{check_signature, endpoint, facts, fetch_ok, json_of, now};
+use super::providers::{check_signature, endpoint, fetch_discovery, fetch_ok, now, parse_json};
 use crate::{
     RpcError,
     acl::provider_keys::ProviderKeys,
     error::invalid,
-    fetch::{Fetch, Retry, shown_url},
+    fetch::{Fetch, Retry, redacted_url},
 };
 
 /// A request to start an OIDC login.
@@ -35,13 +35,13 @@ pub struct BeginOidc {
 pub(super) async fn login_url(
     method: &AuthMethod,
     provider: &Method,
-    wanted: BeginOidc,
+    params: BeginOidc,
 ) -> Result<String, RpcError> {
-    let BeginOidc { redirect, nonce, meta, .. } = wanted;
+    let BeginOidc { redirect, nonce, meta, .. } = params;
     let settings = settings(method, provider)?;
     settings.check_redirect(&redirect).map_err(invalid)?;
-    let discovery = facts(&settings.provider, &settings.ca).await;
-    let endpoint = discovery.and_then(|found| endpoint(&found, "authorization_endpoint"));
+    let discovery = fetch_discovery(&settings.provider, &settings.ca).await;
+    let endpoint = discovery.and_then(|document| endpoint(&document, "authorization_endpoint"));
     let endpoint = endpoint.map_err(RpcError::InvalidRequest)?;
     let login = OidcLogin { redirect, meta, began: now(), salt: (rt::random(), rt::random()) };
     let state = settings.state(&method.name, &login, nonce.expose());
@@ -67,7 +67,7 @@ pub(super) fn unknown_state() -> RpcError {
 /// Exchanges the authorization code and returns the user's verified attributes.
 pub(super) async fn redeem(
     settings: &OidcSettings,
-    kept: &ProviderKeys,
+    key_cache: &ProviderKeys,
     login: &OidcLogin,
     state: &str,
     code: &str,
@@ -76,23 +76,28 @@ pub(super) async fn redeem(
     if code.is_empty() {
         return Err(failed("OAuth code parameter not provided".to_owned()));
     }
-    let discovery = facts(&settings.provider, &settings.ca).await.map_err(failed)?;
-    let answer = exchange(settings, &discovery, login, state, code).await;
-    let answer = answer.map_err(|error| failed(format!("Error exchanging oidc code: {error}")))?;
+    let discovery = fetch_discovery(&settings.provider, &settings.ca).await.map_err(failed)?;
+    let token_response = exchange(settings, &discovery, login, state, code).await;
+    let token_response =
+        token_response.map_err(|error| failed(format!("Error exchanging oidc code: {error}")))?;
     let unverified = |reason: String| format!("Token verification failed: {reason}");
-    let Some(token) = answer["id_token"].as_str() else {
+    let Some(token) = token_response["id_token"].as_str() else {
         return Err(unverified("No id_token found in response.".to_owned()));
     };
     let jwt = Jwt::parse(token).map_err(|reason| unverified(reason.to_owned()))?;
-    check_signature(&settings.tokens, kept, &jwt).await.map_err(unverified)?;
+    check_signature(&settings.tokens, key_cache, &jwt).await.map_err(unverified)?;
     let checked = settings.check(&jwt, state, now());
     checked.map_err(|error| unverified(error.to_string()))?;
     // Few methods need these claims, so the login goes on without them, as in Consul.
-    let more = userinfo(settings, kept, &discovery, &answer).await.unwrap_or_else(|error| {
-        tracing::warn!(error, "failed to read an OIDC provider's userinfo; its claims are absent");
-        Value::Null
-    });
-    settings.identify(jwt.claims, more).map_err(|error| unverified(error.to_string()))
+    let userinfo_claims =
+        userinfo(settings, key_cache, &discovery, &token_response).await.unwrap_or_else(|error| {
+            tracing::warn!(
+                error,
+                "failed to read an OIDC provider's userinfo; its claims are absent"
+            );
+            Value::Null
+        });
+    settings.identify(jwt.claims, userinfo_claims).map_err(|error| unverified(error.to_string()))
 }
 
 /// Returns the client authentication methods for the token request, in the order to try them.
@@ -116,7 +121,7 @@ async fn exchange(
     code: &str,
 ) -> Result<Value, String> {
     let url = endpoint(discovery, "token_endpoint")?;
-    let shown = shown_url(&url);
+    let display_url = redacted_url(&url);
     let mut reasons = Vec::new();
     for auth in client_auths(settings)? {
         let (body, authorization) = settings.exchange(login, state, code, &auth);
@@ -128,23 +133,23 @@ async fn exchange(
         headers.extend(authorization.map(|value| ("Authorization".to_owned(), value)));
         let fetch = Fetch { method: Verb::POST, url: &url, ca: &settings.ca, headers, body };
         let response = fetch.send(Retry::Never).await;
-        let response = response.map_err(|error| format!("{shown}: {error}"))?;
+        let response = response.map_err(|error| format!("{display_url}: {error}"))?;
         if response.status.is_success() {
-            return json_of(&response, &url);
+            return parse_json(&response, &url);
         }
-        reasons.push(match settings.error_of(&response.body, &auth) {
+        reasons.push(match settings.format_error(&response.body, &auth) {
             Some(error) => format!("{} ({error})", response.status),
             None => response.status.to_string(),
         });
     }
     reasons.dedup();
-    Err(format!("{shown} answered {}", reasons.join(", then ")))
+    Err(format!("{display_url} answered {}", reasons.join(", then ")))
 }
 
 /// Fetches the claims from the provider's userinfo endpoint; null if it has none.
 async fn userinfo(
     settings: &OidcSettings,
-    kept: &ProviderKeys,
+    key_cache: &ProviderKeys,
     discovery: &Value,
     tokens: &Value,
 ) -> Result<Value, String> {
@@ -157,9 +162,9 @@ async fn userinfo(
     let fetch = Fetch { headers, ..Fetch::get(url, &settings.ca) };
     let response = fetch_ok(&fetch, Retry::Never).await?;
     if !response.is_of_type("application/jwt") {
-        return json_of(&response, url);
+        return parse_json(&response, url);
     }
     let jwt = Jwt::parse(&String::from_utf8_lossy(&response.body))?;
-    check_signature(&settings.tokens, kept, &jwt).await?;
+    check_signature(&settings.tokens, key_cache, &jwt).await?;
     Ok(jwt.claims)
 }

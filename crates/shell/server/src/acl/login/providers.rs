@@ -10,11 +10,11 @@ use serde_json::Value;
 
 use crate::{
     acl::provider_keys::ProviderKeys,
-    fetch::{Fetch, Fetched, Retry, shown_url},
+    fetch::{Fetch, FetchResponse, Retry, redacted_url},
 };
 
 /// Path of the OIDC discovery document.
-const DISCOVERY: &str = "/.well-known/openid-configuration";
+const DISCOVERY_PATH: &str = "/.well-known/openid-configuration";
 
 /// Verifies a bearer token and returns the caller's attributes.
 ///
@@ -22,11 +22,11 @@ const DISCOVERY: &str = "/.well-known/openid-configuration";
 /// The reason for the rejection, which never contains the token.
 pub(super) async fn identify(
     method: &Method,
-    kept: &ProviderKeys,
+    key_cache: &ProviderKeys,
     bearer: &str,
 ) -> Result<Attributes, String> {
     match method {
-        Method::Jwt(settings) => signed_by_others(settings, kept, bearer).await,
+        Method::Jwt(settings) => identify_jwt(settings, key_cache, bearer).await,
         Method::Kubernetes(settings) => service_account(settings, bearer).await,
         Method::AwsIam(settings) => aws_identity(settings, bearer).await,
         Method::Oidc(_) => {
@@ -37,7 +37,10 @@ pub(super) async fn identify(
 
 /// Checks that an auth method's keys parse and its URLs respond, as far as is possible without a
 /// credential.
-pub(super) async fn try_provider(method: &Method, kept: &ProviderKeys) -> Result<(), String> {
+pub(super) async fn check_provider(
+    method: &Method,
+    key_cache: &ProviderKeys,
+) -> Result<(), String> {
     let settings = match method {
         Method::Jwt(settings) => settings,
         Method::Oidc(settings) => {
@@ -53,13 +56,13 @@ pub(super) async fn try_provider(method: &Method, kept: &ProviderKeys) -> Result
         Method::AwsIam(_) => return Ok(()),
     };
     // Rewriting an auth method lets an operator evict a revoked key immediately.
-    kept.forget(&settings.source, rt::now());
+    key_cache.invalidate(&settings.source, rt::now());
     match &settings.source {
         KeySource::Static(keys) => {
             let unreadable = keys.iter().position(|key| pki::read_signing_key(key).is_none());
-            unreadable.map_or(Ok(()), |at| {
+            unreadable.map_or(Ok(()), |index| {
                 Err(format!(
-                    "error parsing public key JWTValidationPubKeys[{at}]: data does not contain any valid RSA, ECDSA, or ED25519 public keys"
+                    "error parsing public key JWTValidationPubKeys[{index}]: data does not contain any valid RSA, ECDSA, or ED25519 public keys"
                 ))
             })
         }
@@ -70,7 +73,8 @@ pub(super) async fn try_provider(method: &Method, kept: &ProviderKeys) -> Result
         }
         KeySource::Discovery { url, ca } => {
             check_ca("OIDCDiscoveryCACert", ca)?;
-            let found = facts(url, ca).await.and_then(|found| endpoint(&found, "jwks_uri"));
+            let found =
+                fetch_discovery(url, ca).await.and_then(|found| endpoint(&found, "jwks_uri"));
             found.map(drop).map_err(|error| format!("error checking OIDCDiscoveryURL: {error}"))
         }
     }
@@ -84,16 +88,16 @@ fn check_ca(name: &str, pem: &str) -> Result<(), String> {
     Err(format!("error checking {name}: it holds no valid certificate in PEM"))
 }
 
-async fn signed_by_others(
+async fn identify_jwt(
     settings: &JwtSettings,
-    kept: &ProviderKeys,
+    key_cache: &ProviderKeys,
     bearer: &str,
 ) -> Result<Attributes, String> {
     if bearer.is_empty() {
         return Err("missing jwt".to_owned());
     }
     let jwt = Jwt::parse(bearer).map_err(|reason| format!("error parsing token: {reason}"))?;
-    check_signature(settings, kept, &jwt).await?;
+    check_signature(settings, key_cache, &jwt).await?;
     settings.identify(&jwt, now()).map_err(|error| error.to_string())
 }
 
@@ -105,7 +109,7 @@ pub(super) fn now() -> i64 {
 /// Checks that a JWT is signed by a key that the auth method trusts.
 pub(super) async fn check_signature(
     settings: &JwtSettings,
-    kept: &ProviderKeys,
+    key_cache: &ProviderKeys,
     jwt: &Jwt,
 ) -> Result<(), String> {
     match &settings.source {
@@ -117,16 +121,16 @@ pub(super) async fn check_signature(
             }
         }
         KeySource::KeySet { url, ca } => {
-            let verified = verify(jwt, settings, kept, Box::pin(key_set(url, ca))).await;
+            let verified = verify(jwt, settings, key_cache, Box::pin(key_set(url, ca))).await;
             verified.map_err(|error| format!("error verifying token: {error}"))
         }
         KeySource::Discovery { url, ca } => {
             let published = async {
-                let discovery = facts(url, ca).await?;
+                let discovery = fetch_discovery(url, ca).await?;
                 let keys = key_set(&endpoint(&discovery, "jwks_uri")?, ca).await?;
-                Ok(keys.announced_by(&discovery))
+                Ok(keys.with_discovery_algorithms(&discovery))
             };
-            let verified = verify(jwt, settings, kept, Box::pin(published)).await;
+            let verified = verify(jwt, settings, key_cache, Box::pin(published)).await;
             verified.map_err(|error| format!("error validating signature: {error}"))
         }
     }
@@ -139,14 +143,14 @@ pub(super) fn endpoint(discovery: &Value, name: &str) -> Result<String, String> 
 }
 
 /// Fetches an OIDC discovery document and checks that its issuer is `url`.
-pub(super) async fn facts(url: &str, ca: &str) -> Result<Value, String> {
-    let page = format!("{}{DISCOVERY}", url.trim_end_matches('/'));
-    let facts = fetch_json(Fetch::get(&page, ca), Retry::Never).await?;
-    let issuer = facts["issuer"].as_str().unwrap_or_default();
+pub(super) async fn fetch_discovery(url: &str, ca: &str) -> Result<Value, String> {
+    let page = format!("{}{DISCOVERY_PATH}", url.trim_end_matches('/'));
+    let discovery = fetch_json(Fetch::get(&page, ca), Retry::Never).await?;
+    let issuer = discovery["issuer"].as_str().unwrap_or_default();
     if issuer != url {
         return Err(format!("the provider at {url:?} calls itself {issuer:?}"));
     }
-    Ok(facts)
+    Ok(discovery)
 }
 
 async fn key_set(url: &str, ca: &str) -> Result<KeySet, String> {
@@ -157,11 +161,11 @@ async fn key_set(url: &str, ca: &str) -> Result<KeySet, String> {
 async fn verify(
     jwt: &Jwt,
     settings: &JwtSettings,
-    kept: &ProviderKeys,
+    key_cache: &ProviderKeys,
     published: impl Future<Output = Result<KeySet, String>>,
 ) -> Result<(), String> {
-    let fits = |keys: &KeySet| keys.candidates(jwt).any(|key| pki::is_signed_by(jwt, key));
-    let keys = kept.fitting(&settings.source, fits, published).await?;
+    let verifies = |keys: &KeySet| keys.candidates(jwt).any(|key| pki::is_signed_by(jwt, key));
+    let keys = key_cache.find_matching(&settings.source, verifies, published).await?;
     let keys = keys.ok_or("failed to verify id token signature")?;
     if settings.allows_algorithm(&jwt.algorithm, &keys.algorithms) {
         return Ok(());
@@ -192,23 +196,23 @@ async fn service_account(
         headers: headers(),
         body: ServiceAccount::review(bearer).to_string(),
     };
-    let review = fetch_json(review, Retry::WhenAsked).await;
+    let review = fetch_json(review, Retry::OnRetryAfter).await;
     let review = review.map_err(|error| format!("lookup failed: {error}"))?;
-    let account = ServiceAccount::of_review(&review).map_err(|error| error.to_string())?;
+    let account = ServiceAccount::from_review(&review).map_err(|error| error.to_string())?;
     let ServiceAccount { namespace, name, .. } = &account;
     let url = format!("{host}/api/v1/namespaces/{namespace}/serviceaccounts/{name}");
     let lookup = Fetch { headers: headers(), ..Fetch::get(&url, &settings.ca) };
-    let found = fetch_json(lookup, Retry::WhenAsked).await;
+    let found = fetch_json(lookup, Retry::OnRetryAfter).await;
     let found = found.map_err(|error| format!("annotation lookup failed: {error}"))?;
-    Ok(account.renamed_by(&found).into())
+    Ok(account.with_annotated_name(&found).into())
 }
 
 async fn aws_identity(settings: &AwsIamSettings, bearer: &str) -> Result<Attributes, String> {
     let (identity, details) = settings.requests(bearer).map_err(|error| error.to_string())?;
     let retry = Retry::Times(settings.max_retries);
-    let identity = pass_on(identity, retry).await?;
+    let identity = forward_to_sts(identity, retry).await?;
     let details = match details {
-        Some(request) => Some(pass_on(request, retry).await?),
+        Some(request) => Some(forward_to_sts(request, retry).await?),
         None => None,
     };
     if let Some(arn) = settings.ineffective_principal() {
@@ -220,7 +224,7 @@ async fn aws_identity(settings: &AwsIamSettings, bearer: &str) -> Result<Attribu
     settings.identify(&identity, details.as_deref()).map_err(|error| error.to_string())
 }
 
-async fn pass_on(request: SignedRequest, retry: Retry) -> Result<String, String> {
+async fn forward_to_sts(request: SignedRequest, retry: Retry) -> Result<String, String> {
     let SignedRequest { url, headers, body } = request;
     let failed = |reason: String| format!("error making upstream request: {reason}");
     let fetch = Fetch { method: Verb::POST, url: &url, ca: "", headers, body };
@@ -236,8 +240,8 @@ async fn pass_on(request: SignedRequest, retry: Retry) -> Result<String, String>
 }
 
 /// Sends a request; a status other than 2xx is an error.
-pub(super) async fn fetch_ok(fetch: &Fetch<'_>, retry: Retry) -> Result<Fetched, String> {
-    let url = shown_url(fetch.url);
+pub(super) async fn fetch_ok(fetch: &Fetch<'_>, retry: Retry) -> Result<FetchResponse, String> {
+    let url = redacted_url(fetch.url);
     let response = fetch.send(retry).await.map_err(|error| format!("{url}: {error}"))?;
     match response.status.is_success() {
         true => Ok(response),
@@ -246,11 +250,11 @@ pub(super) async fn fetch_ok(fetch: &Fetch<'_>, retry: Retry) -> Result<Fetched,
 }
 
 async fn fetch_json(fetch: Fetch<'_>, retry: Retry) -> Result<Value, String> {
-    json_of(&fetch_ok(&fetch, retry).await?, fetch.url)
+    parse_json(&fetch_ok(&fetch, retry).await?, fetch.url)
 }
 
 /// Parses a response body as JSON. `url` is used in the error.
-pub(super) fn json_of(response: &Fetched, url: &str) -> Result<Value, String> {
+pub(super) fn parse_json(response: &FetchResponse, url: &str) -> Result<Value, String> {
     serde_json::from_slice(&response.body)
-        .map_err(|_| format!("{} did not answer with JSON", shown_url(url)))
+        .map_err(|_| format!("{} did not answer with JSON", redacted_url(url)))
 }

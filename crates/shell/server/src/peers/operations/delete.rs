@@ -10,7 +10,7 @@ use state::{Command, RequestId, query};
 use crate::{RpcError, peers::PeeringManager};
 
 /// Maximum wait for the removal. A large one continues in the background, in state `DELETING`.
-const PATIENCE: Duration = Duration::from_secs(5);
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A request to delete a peering.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -27,10 +27,10 @@ pub struct DeletePeering {
 pub(crate) async fn delete_peering(
     peerings: &PeeringManager,
     request: RequestId,
-    wanted: DeletePeering,
+    params: DeletePeering,
 ) -> Result<(), RpcError> {
     peerings.require_peering()?;
-    let DeletePeering { partition, name } = wanted;
+    let DeletePeering { partition, name } = params;
     let mut changes = peerings.replica.consensus().subscribe();
     let query = query::PeeringGet { partition: partition.clone(), name: name.clone() };
     let command = Command::PeeringDelete { partition, name: name.clone() };
@@ -38,12 +38,12 @@ pub(crate) async fn delete_peering(
         return Ok(());
     }
     tracing::info!("the peering with {name} was deleted here");
-    let deadline = rt::now() + PATIENCE;
-    let is_there = || match peerings.replica.store().query(&query) {
+    let deadline = rt::now() + REMOVAL_TIMEOUT;
+    let exists = || match peerings.replica.store().query(&query) {
         Some(row) => !row.peering.state.is_live(),
         None => false,
     };
-    while is_there() {
+    while exists() {
         match rt::timeout_at(deadline, changes.next()).await {
             Ok(Some(_)) => {}
             // The wait timed out, or the server is stopping.

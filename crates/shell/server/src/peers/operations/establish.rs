@@ -8,7 +8,7 @@ use model::{
     peering::{Peering, RemoteInfo, StoredPeering, StreamStatus},
 };
 use serde::{Deserialize, Serialize};
-use state::{Command, Refusal, RequestId, query};
+use state::{ApplyError, Command, RequestId, query};
 use uuid::Uuid;
 
 use super::exchange::exchange_secret;
@@ -37,46 +37,50 @@ pub struct Establish {
 pub(crate) async fn establish(
     peerings: &PeeringManager,
     request: RequestId,
-    wanted: Establish,
+    params: Establish,
 ) -> Result<(), RpcError> {
-    let Establish { peer_name, partition, peering_token, meta } = wanted;
+    let Establish { peer_name, partition, peering_token, meta } = params;
     peerings.check_peering_request(&partition, &peer_name, &meta)?;
-    let token = checked_token(peering_token.expose())?;
-    peerings.replica.ready_soon().await?;
-    if peerings.replica.has_done(request)? {
+    let token = parse_token(peering_token.expose())?;
+    peerings.replica.wait_ready().await?;
+    if peerings.replica.is_applied(request)? {
         return Ok(());
     }
-    refuse_own_token(peerings, &token).await?;
-    refuse_name(peerings, &partition, &peer_name)?;
+    reject_local_token(peerings, &token).await?;
+    check_name_available(peerings, &partition, &peer_name)?;
     // The exchange consumes the token, so fail early if the log cannot accept writes.
-    if let Some(reason) = peerings.replica.consensus().health().borrow().refusal() {
+    if let Some(reason) = peerings.replica.consensus().health().borrow().rejection_reason() {
         return Err(RpcError::Unavailable(reason.to_string()));
     }
-    Box::pin(clear_ended(peerings, &partition, &peer_name)).await?;
+    Box::pin(clean_up_terminated(peerings, &partition, &peer_name)).await?;
     let active = Box::pin(exchange_secret(peerings, &token)).await?;
     let before = stored(peerings, &partition, &peer_name);
-    let peering = row_of(peer_name, partition, meta, token);
+    let peering = dialer_row(peer_name, partition, meta, token);
     let peer_id = peering.peering.peer_id.clone();
     let name = peering.peering.name.clone();
     peerings.replica.commit(request, Command::PeeringEstablish { peering, active }).await?;
     tracing::info!("the peering with {name} was established with its token");
     if let Some(before) = before.filter(|before| before.peering.peer_id != peer_id) {
-        peerings.streams.forget_proof(&before.peering.id);
+        peerings.streams.reset_proof(&before.peering.id);
         // The old stream may stay open for its peer's last message, which would terminate the new
         // peering and delay its dial.
-        peerings.streams.tell(&before.peering.id, Control::Replaced);
+        peerings.streams.send_control(&before.peering.id, Control::Replaced);
     }
     Ok(())
 }
 
-async fn refuse_own_token(peerings: &PeeringManager, token: &PeeringToken) -> Result<(), RpcError> {
-    let ca = peerings.ca.ca_soon().await?;
-    let ours = pki::peering_server_name(&peerings.replica.options().datacenter, &ca.trust_domain());
-    if token.server_name != ours {
+async fn reject_local_token(
+    peerings: &PeeringManager,
+    token: &PeeringToken,
+) -> Result<(), RpcError> {
+    let ca = peerings.ca.wait_for_ca().await?;
+    let local_name =
+        pki::peering_server_name(&peerings.replica.options().datacenter, &ca.trust_domain());
+    if token.server_name != local_name {
         return Ok(());
     }
     Err(RpcError::InvalidRequest(format!(
-        "cannot create a peering within the same cluster {ours:?}. Refer to the `exported-services` documentation if you want to export between partitions without peering"
+        "cannot create a peering within the same cluster {local_name:?}. Refer to the `exported-services` documentation if you want to export between partitions without peering"
     )))
 }
 
@@ -86,28 +90,32 @@ fn stored(peerings: &PeeringManager, partition: &Str, name: &Str) -> Option<Arc<
 }
 
 /// Rejects a name that the store would reject, before the exchange consumes the token.
-fn refuse_name(peerings: &PeeringManager, partition: &Str, name: &Str) -> Result<(), RpcError> {
+fn check_name_available(
+    peerings: &PeeringManager,
+    partition: &Str,
+    name: &Str,
+) -> Result<(), RpcError> {
     let store = peerings.replica.store();
-    let refusal = match state::peering::may_establish(&store, partition, name) {
+    let rejection = match state::peering::may_establish(&store, partition, name) {
         Ok(()) => return Ok(()),
-        Err(refusal) => refusal,
+        Err(rejection) => rejection,
     };
     let stored = stored(peerings, partition, name);
     let secrets = stored.and_then(|stored| store.peering_secrets(&stored.peering.id));
     let is_unused = secrets.is_some_and(|secrets| {
         secrets.establishment.is_some() && secrets.active.is_none() && secrets.pending.is_none()
     });
-    match refusal {
-        Refusal::IsAcceptor(_) if is_unused => Err(RpcError::InvalidRequest(format!(
-            "{refusal}: {name} has an unused token here; use that token in the other cluster, or delete it with {}",
+    match rejection {
+        ApplyError::IsAcceptor(_) if is_unused => Err(RpcError::InvalidRequest(format!(
+            "{rejection}: {name} has an unused token here; use that token in the other cluster, or delete it with {}",
             peering::peering_command(&store, "delete", partition, name)
         ))),
-        refusal => Err(refusal.into()),
+        rejection => Err(rejection.into()),
     }
 }
 
 /// Removes the data of a terminated peering with this name, before the name is reused.
-pub(super) async fn clear_ended(
+pub(super) async fn clean_up_terminated(
     peerings: &PeeringManager,
     partition: &Str,
     name: &Str,
@@ -121,7 +129,7 @@ pub(super) async fn clear_ended(
 }
 
 /// Reads a token and checks its content, including the CA certificates.
-fn checked_token(text: &str) -> Result<PeeringToken, RpcError> {
+fn parse_token(text: &str) -> Result<PeeringToken, RpcError> {
     let invalid = |text: String| RpcError::InvalidRequest(text);
     let token = PeeringToken::decode(text).map_err(|error| invalid(error.to_string()))?;
     pki::check_ca_pems(&token.ca).map_err(|error| invalid(error.to_string()))?;
@@ -129,7 +137,7 @@ fn checked_token(text: &str) -> Result<PeeringToken, RpcError> {
     Ok(token)
 }
 
-fn row_of(
+fn dialer_row(
     name: Str,
     partition: Str,
     meta: BTreeMap<Str, Str>,

@@ -11,31 +11,31 @@ use crate::{
     RpcError,
     peers::{
         PeeringManager,
-        addresses::is_own,
-        channel::{self, ConnectError, NO_ANSWER, Target},
+        addresses::is_local_address,
+        channel::{self, ConnectError, TIMEOUT_MESSAGE, Target},
     },
 };
 
 /// Total time for trying all addresses.
-const TOTAL: Duration = Duration::from_secs(3);
+const TOTAL_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum number of characters of an address quoted in an error.
-const MAX_ADDRESS: usize = 255;
+const MAX_ADDRESS_CHARS: usize = 255;
 /// Timeout for the peer's response once connected.
-const ANSWER: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Error for an address that points back to this server.
-const OWN: &str = "that is this very server, not the other cluster; generate a token there that names an address of its own, with -bind or -server-external-addresses";
+const SELF_DIAL_MESSAGE: &str = "that is this very server, not the other cluster; generate a token there that names an address of its own, with -bind or -server-external-addresses";
 /// Hint appended when the connection is refused.
-const NOBODY: &str =
+const REFUSED_HINT: &str =
     "; see whether that server runs, and what addresses.grpc_tls is in its configuration";
 /// Appended when an address does not answer: tutorials open only 8502, which is off by default.
-const BLOCKED: &str = " Either open the other cluster's ports.grpc_tls (8503 by default) in the firewall, or, if only 8502 is open, set ports.grpc = 8502 and a reachable addresses.grpc there and generate a new token";
+const FIREWALL_HINT: &str = " Either open the other cluster's ports.grpc_tls (8503 by default) in the firewall, or, if only 8502 is open, set ports.grpc = 8502 and a reachable addresses.grpc there and generate a new token";
 /// Pause between two attempts.
-const PACE: Duration = Duration::from_millis(150);
+const RETRY_INTERVAL: Duration = Duration::from_millis(150);
 
 /// The failure of an exchange at one address.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 enum ExchangeError {
-    #[error("{NO_ANSWER}")]
+    #[error("{TIMEOUT_MESSAGE}")]
     Timeout,
     /// The peer rejected the establishment secret, so other addresses need not be tried.
     #[error("{0}")]
@@ -48,7 +48,7 @@ impl From<ConnectError> for ExchangeError {
     fn from(error: ConnectError) -> Self {
         match error.finding {
             _ if error.is_deadline_exceeded => Self::Timeout,
-            Finding::NobodyListens { .. } => Self::Other(format!("{error}{NOBODY}")),
+            Finding::NobodyListens { .. } => Self::Other(format!("{error}{REFUSED_HINT}")),
             _ => Self::Other(error.to_string()),
         }
     }
@@ -69,9 +69,10 @@ pub(super) async fn exchange_secret(
     peerings: &PeeringManager,
     token: &PeeringToken,
 ) -> Result<Secret<String>, RpcError> {
-    let deadline = rt::now() + TOTAL;
+    let deadline = rt::now() + TOTAL_TIMEOUT;
     // Split the time between addresses, so that an unresponsive one does not starve the others.
-    let share = TOTAL / u32::try_from(token.dial_addresses().len().max(1)).unwrap_or(u32::MAX);
+    let per_address =
+        TOTAL_TIMEOUT / u32::try_from(token.dial_addresses().len().max(1)).unwrap_or(u32::MAX);
     let mut failures: Vec<(&str, ExchangeError)> = Vec::new();
     loop {
         for address in token.dial_addresses() {
@@ -80,11 +81,11 @@ pub(super) async fn exchange_secret(
                 server_name: token.server_name.clone(),
                 ca_pems: token.ca.clone(),
             };
-            let until = deadline.min(rt::now() + share);
+            let until = deadline.min(rt::now() + per_address);
             let failure = match exchange(&target, token, until).await {
                 Ok(secret) => return Ok(secret),
-                Err(_) if is_own(peerings.replica.options(), address) => {
-                    ExchangeError::Other(OWN.to_owned())
+                Err(_) if is_local_address(peerings.replica.options(), address) => {
+                    ExchangeError::Other(SELF_DIAL_MESSAGE.to_owned())
                 }
                 Err(ExchangeError::Denied(reason)) => {
                     return Err(RpcError::PermissionDenied(format!(
@@ -100,10 +101,10 @@ pub(super) async fn exchange_secret(
                 failures.retain(|(failed, _)| failed != address);
                 failures.push((address, failure));
             }
-            if rt::now() + PACE >= deadline {
-                return Err(RpcError::PeerUnreachable(list(&failures)));
+            if rt::now() + RETRY_INTERVAL >= deadline {
+                return Err(RpcError::PeerUnreachable(format_failures(&failures)));
             }
-            rt::sleep(PACE).await;
+            rt::sleep(RETRY_INTERVAL).await;
         }
     }
 }
@@ -121,7 +122,7 @@ async fn exchange(
         peer_id: token.peer_id.clone(),
         establishment_secret: token.establishment_secret.expose().clone(),
     };
-    let reply = rt::timeout_at(rt::now() + ANSWER, client.exchange_secret(request)).await;
+    let reply = rt::timeout_at(rt::now() + RESPONSE_TIMEOUT, client.exchange_secret(request)).await;
     let reply = reply.map_err(|_| ExchangeError::Timeout)??.into_inner();
     if reply.stream_secret.is_empty() {
         return Err(ExchangeError::Other("the peer answered without a stream secret".to_owned()));
@@ -130,15 +131,15 @@ async fn exchange(
 }
 
 /// Formats the failures in Consul's multi-error format.
-fn list(failures: &[(&str, ExchangeError)]) -> String {
+fn format_failures(failures: &[(&str, ExchangeError)]) -> String {
     let plural = if failures.len() == 1 { "error" } else { "errors" };
     let mut text = format!("{} {plural} occurred:", failures.len());
     for (address, failure) in failures {
-        let address: String = address.chars().take(MAX_ADDRESS).collect();
+        let address: String = address.chars().take(MAX_ADDRESS_CHARS).collect();
         text.push_str("\n\t* failed to exchange peering secret through address \"");
         text.push_str(&format!("{address}\": {failure}"));
         if *failure == ExchangeError::Timeout {
-            text.push_str(BLOCKED);
+            text.push_str(FIREWALL_HINT);
         }
     }
     text.push_str("\n\n");

@@ -8,12 +8,12 @@ use model::{
         Peering, PeeringState, Remote, RemoteInfo, StoredPeering, StreamStatus, is_server_address,
     },
 };
-use peering::identity::sent_name;
+use peering::identity::wire_tenancy_name;
 use serde::{Deserialize, Serialize};
 use state::{Command, RequestId, query};
 use uuid::Uuid;
 
-use super::establish::clear_ended;
+use super::establish::clean_up_terminated;
 use crate::{
     RpcError,
     peers::{
@@ -52,18 +52,18 @@ pub struct GeneratedToken {
 pub(crate) async fn generate_token(
     peerings: &PeeringManager,
     request: RequestId,
-    wanted: GenerateToken,
+    params: GenerateToken,
 ) -> Result<GeneratedToken, RpcError> {
-    let GenerateToken { peer_name, partition, meta, server_external_addresses } = wanted;
+    let GenerateToken { peer_name, partition, meta, server_external_addresses } = params;
     peerings.check_peering_request(&partition, &peer_name, &meta)?;
     // Validate here, where the operator can fix it, rather than in the dialing cluster.
-    if let Some(wrong) = server_external_addresses.iter().find(|a| !is_server_address(a)) {
+    if let Some(invalid) = server_external_addresses.iter().find(|a| !is_server_address(a)) {
         let text = format!(
-            "{wrong:?} in ServerExternalAddresses is no host:port; the port is that of ports.grpc_tls, such as 8503, or of what leads there"
+            "{invalid:?} in ServerExternalAddresses is no host:port; the port is that of ports.grpc_tls, such as 8503, or of what leads there"
         );
         return Err(RpcError::InvalidRequest(text));
     }
-    peerings.replica.ready_soon().await?;
+    peerings.replica.wait_ready().await?;
     let options = peerings.replica.options();
     if !options.connect {
         return Err(RpcError::InvalidRequest(
@@ -77,7 +77,7 @@ pub(crate) async fn generate_token(
                 .into(),
         ));
     }
-    let ca = peerings.ca.ca_soon().await?;
+    let ca = peerings.ca.wait_for_ca().await?;
     let server_addresses = peering_addresses(options)(&peerings.replica.store());
     if server_addresses.is_empty() {
         return Err(RpcError::InvalidRequest(
@@ -90,7 +90,7 @@ pub(crate) async fn generate_token(
         true => unreachable_addresses(options, &server_addresses),
         false => Vec::new(),
     };
-    Box::pin(clear_ended(peerings, &partition, &peer_name)).await?;
+    Box::pin(clean_up_terminated(peerings, &partition, &peer_name)).await?;
     let command = Command::PeeringGenerate {
         peering: new_row(&peer_name, &partition, meta),
         establishment: Secret::new(Uuid::new_v4().to_string()),
@@ -119,7 +119,7 @@ pub(crate) async fn generate_token(
         remote: Some(Remote {
             // The default partition is sent as an empty name, as in Consul builds without
             // partitions.
-            partition: sent_name(&partition),
+            partition: wire_tenancy_name(&partition),
             datacenter: options.datacenter.to_string(),
         }),
     };

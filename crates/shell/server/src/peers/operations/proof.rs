@@ -16,5 +16,5 @@ pub struct AskForProof {
 /// Requests a proof if a stream is running. Returns a sequence number, which
 /// [`model::peering::Live::answered`] reaches when the proof arrives.
 pub(crate) fn ask_for_proof(peerings: &PeeringManager, request: &AskForProof) -> u64 {
-    peerings.streams.ask(&request.peering_id)
+    peerings.streams.request_proof(&request.peering_id)
 }

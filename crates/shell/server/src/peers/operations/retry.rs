@@ -11,13 +11,13 @@ use crate::{
     RpcError,
     peers::{
         PeeringManager,
-        probe::{dial_now, is_answered},
+        probe::{dial_now, is_responsive},
         streams::Control,
     },
 };
 
 /// Maximum wait for an unresponsive stream to close.
-const LETTING_GO: Duration = Duration::from_secs(5);
+const STREAM_CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A request to dial a peer now.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -34,11 +34,11 @@ pub struct RetryPeering {
 /// The reason why no stream could be opened.
 pub(crate) async fn retry_peering(
     peerings: &PeeringManager,
-    wanted: RetryPeering,
+    params: RetryPeering,
 ) -> Result<bool, RpcError> {
     peerings.require_peering()?;
-    peerings.replica.ready_soon().await?;
-    let RetryPeering { partition, name } = wanted;
+    peerings.replica.wait_ready().await?;
+    let RetryPeering { partition, name } = params;
     let Some(row) = peerings.replica.store().query(&query::PeeringGet { partition, name }) else {
         return Ok(false);
     };
@@ -52,7 +52,7 @@ pub(crate) async fn retry_peering(
         );
         return Err(RpcError::InvalidRequest(format!("the peering {name} is over; see {doctor}")));
     }
-    if peerings.streams.is_running(id) && is_answered(peerings, id).await {
+    if peerings.streams.is_running(id) && is_responsive(peerings, id).await {
         return Ok(true);
     }
     if !row.is_dialer() {
@@ -61,12 +61,12 @@ pub(crate) async fn retry_peering(
         )));
     }
     // An unresponsive stream must be closed before a new one can open.
-    peerings.streams.tell(id, Control::Replaced);
-    let deadline = rt::now() + LETTING_GO;
+    peerings.streams.send_control(id, Control::Replaced);
+    let deadline = rt::now() + STREAM_CLOSE_TIMEOUT;
     loop {
-        let seen = peerings.streams.seen();
+        let watch = peerings.streams.watch();
         if !peerings.streams.is_running(id)
-            || rt::timeout_at(deadline, seen.changed()).await.is_err()
+            || rt::timeout_at(deadline, watch.changed()).await.is_err()
         {
             break;
         }

@@ -7,7 +7,7 @@ use raft::{Consensus, Options, Storage, rt};
 use server::{Server, ServerOptions};
 use state::{Command, Reply, query};
 
-use super::{FIRST, SECOND, options, started, until};
+use super::{FIRST, SECOND, options, started, wait_until};
 
 /// The last apply version without renames.
 const BEFORE_RENAMES: u32 = 4;
@@ -35,7 +35,8 @@ async fn write_old_data(directory: &Path, nodes: &[(&str, &str)]) {
     let consensus = Consensus::open(Options { apply_version: BEFORE_RENAMES, ..options });
     let consensus = consensus.await.unwrap();
     consensus.ready(rt::now() + Duration::from_secs(60)).await.unwrap();
-    until("the version is agreed", || consensus.store().apply_version() >= BEFORE_RENAMES).await;
+    wait_until("the version is agreed", || consensus.store().apply_version() >= BEFORE_RENAMES)
+        .await;
     for (name, id) in nodes {
         register(&consensus, name, id).await;
     }
@@ -49,7 +50,7 @@ async fn restart_under_new_name_removes_old_node() {
         let options = options(directory.path(), FIRST, AclSettings::default());
         let server = Server::open(ServerOptions { node_name: name.into(), ..options });
         let server = server.await.unwrap();
-        until("it has its certificate", || server.certificate().is_ready()).await;
+        wait_until("it has its certificate", || server.certificate().is_ready()).await;
         assert_eq!(names(&server), [name]);
         server.shutdown().await;
     }
@@ -73,7 +74,7 @@ async fn removes_former_server_names_and_logs_other_duplicates() {
     };
 
     let server = started(directory.path(), FIRST).await;
-    until("the duplicates are reported", || !warnings().is_empty()).await;
+    wait_until("the duplicates are reported", || !warnings().is_empty()).await;
     assert_eq!(names(&server), ["n", "x", "y"]);
     let [warning] = &warnings()[..] else { panic!("not one warning: {:?}", warnings()) };
     for part in ["WARN", SECOND, "\"x, y\""] {

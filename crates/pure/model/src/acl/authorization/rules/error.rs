@@ -24,13 +24,13 @@ pub enum RulesError {
     },
     /// A rule that is not valid in the policy's partition or namespace.
     #[error("Invalid {rule} policy: {problem}")]
-    Elsewhere { rule: String, problem: String },
+    Tenancy { rule: String, problem: String },
 }
 
 impl From<HclError> for RulesError {
     fn from(error: HclError) -> Self {
         // The message for a duplicate argument already includes its position.
-        let names_place = error.kind == HclErrorKind::DuplicateArgument;
-        Self::Text(if names_place { error.message } else { error.to_string() })
+        let has_position = error.kind == HclErrorKind::DuplicateArgument;
+        Self::Text(if has_position { error.message } else { error.to_string() })
     }
 }

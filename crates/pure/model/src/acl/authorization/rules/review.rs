@@ -10,7 +10,7 @@ use crate::{Tenancy, acl::Level};
 
 /// A policy from a Consul snapshot, rewritten because its text would have a different meaning here.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Rewritten {
+pub struct RewrittenPolicy {
     /// Rules equivalent to Consul's interpretation, followed by the original as a comment.
     pub text: String,
     /// Reason for the rewrite.
@@ -21,7 +21,7 @@ impl Rules {
     /// Returns warnings for a stored or newly accepted policy text. Each is one line of ASCII, so
     /// that it fits in a header; there are at most 21.
     pub fn warnings(text: &str, tenancy: &Tenancy) -> Vec<String> {
-        let parsed = match text::read(text, tenancy, Dialect::Own) {
+        let parsed = match text::read(text, tenancy, Dialect::Native) {
             Ok(parsed) => parsed,
             Err(error) => {
                 let error =
@@ -40,11 +40,11 @@ impl Rules {
 
     /// Rewrites a policy from a Consul Community Edition snapshot. Returns `None` if the original
     /// has the same meaning here, or cannot be parsed and therefore grants nothing.
-    pub fn rewritten_from_consul(original: &str) -> Option<Rewritten> {
+    pub fn rewritten_from_consul(original: &str) -> Option<RewrittenPolicy> {
         let home = Tenancy::default();
         let in_consul = text::read(original, &home, Dialect::Consul).ok()?;
-        let here = text::read(original, &home, Dialect::Own);
-        if here.is_ok_and(|here| here.statements == in_consul.statements) {
+        let native = text::read(original, &home, Dialect::Native);
+        if native.is_ok_and(|native| native.statements == in_consul.statements) {
             return None;
         }
         let reason = match (in_consul.has_blocks, in_consul.has_unlabelled) {
@@ -63,7 +63,7 @@ impl Rules {
         for line in original.lines() {
             let _ = writeln!(text, "# {}", line.replace(['\0', '\u{e123}'], "\u{fffd}"));
         }
-        Some(Rewritten { text, reason })
+        Some(RewrittenPolicy { text, reason })
     }
 }
 

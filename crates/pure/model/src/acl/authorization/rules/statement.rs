@@ -4,7 +4,7 @@ use std::fmt;
 
 use crate::{
     Str,
-    acl::authorization::{Level, Resource, place::Place},
+    acl::authorization::{Level, Resource, tenancy_pattern::TenancyPattern},
 };
 
 /// An access level, and whether it was written in lowercase.
@@ -27,7 +27,7 @@ pub(super) struct Label {
 /// A single rule.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Statement {
-    pub(super) place: Place,
+    pub(super) tenancy: TenancyPattern,
     pub(super) resource: Resource,
     /// `None` for a resource without names, such as `operator`.
     pub(super) label: Option<Label>,

@@ -5,7 +5,7 @@ use syntax::{
         HclError, HclErrorKind, Position,
         items::{self, Node},
     },
-    spelling::proposal,
+    spelling::suggestion_suffix,
 };
 
 use super::{
@@ -17,14 +17,14 @@ use crate::{
     Str, Tenancy,
     acl::authorization::{
         Level, Resource,
-        place::{Pattern, Place},
+        tenancy_pattern::{Pattern, TenancyPattern},
     },
-    escaped, shown,
+    escaped, sanitize_name,
     tenancy::DEFAULT,
 };
 
 /// Keywords of unnamed resources.
-const PLAIN: [(&str, Resource); 5] = [
+const UNNAMED: [(&str, Resource); 5] = [
     ("acl", Resource::Acl),
     ("keyring", Resource::Keyring),
     ("mesh", Resource::Mesh),
@@ -42,7 +42,7 @@ const NAMED: [(&str, Resource); 7] = [
     ("session", Resource::Session),
 ];
 /// Resources that are not namespaced. Their rules are valid only in the default namespace.
-const SHARED: [Resource; 7] = [
+const NON_NAMESPACED: [Resource; 7] = [
     Resource::Agent,
     Resource::Event,
     Resource::Keyring,
@@ -56,7 +56,7 @@ const PREFIX: &str = "_prefix";
 const BLOCKS: [&str; 2] = ["namespace", "partition"];
 /// Maximum length of a namespace or partition label, in bytes; names have at most 64. JSON repeats
 /// the label for each rule below it, so an unbounded one would take quadratic memory.
-const MAX_PLACE_LABEL: usize = 1_024;
+const MAX_TENANCY_LABEL: usize = 1_024;
 /// Maximum number of defects, and of warnings, that are kept for one text.
 const MAX_FINDINGS: usize = 10;
 
@@ -64,7 +64,7 @@ const MAX_FINDINGS: usize = 10;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Dialect {
     /// Consul's semantics plus namespace and partition blocks, and stricter on ambiguous text.
-    Own,
+    Native,
     /// Consul Community Edition's semantics.
     Consul,
 }
@@ -92,15 +92,15 @@ pub(super) fn read(text: &str, home: &Tenancy, dialect: Dialect) -> Result<Parse
         warnings: document.skipped.into_iter().collect(),
         ..Parsed::default()
     };
-    let mut reading = Reading { parsed, home, dialect };
+    let mut parser = Parser { parsed, home, dialect };
     if let Some(HclError { line, column, message, .. }) = document.extension {
-        reading.extension(Position { line, column }, &message);
+        parser.extension(Position { line, column }, &message);
     }
-    reading.block(&Entry::all(&document.items), &Place::of(home))?;
-    Ok(reading.parsed)
+    parser.block(&Entry::all(&document.items), &TenancyPattern::exact(home))?;
+    Ok(parser.parsed)
 }
 
-struct Reading<'t> {
+struct Parser<'t> {
     parsed: Parsed,
     /// Tenancy of the policy.
     home: &'t Tenancy,
@@ -109,12 +109,12 @@ struct Reading<'t> {
 
 /// The keyword and context of a rule for a named resource.
 #[derive(Clone, Copy)]
-struct Kind<'k> {
+struct RuleKind<'k> {
     /// `service`, `key_prefix`, …
     word: &'k str,
     resource: Resource,
     is_prefix: bool,
-    place: &'k Place,
+    tenancy: &'k TenancyPattern,
     position: Position,
 }
 
@@ -128,33 +128,33 @@ struct Field<'d> {
     position: Position,
 }
 
-impl Reading<'_> {
+impl Parser<'_> {
     /// Parses the rules of one tenancy block.
-    fn block(&mut self, entries: &[Entry<'_>], place: &Place) -> Result<(), RulesError> {
-        for (word, resource) in PLAIN {
-            self.plain(word, resource, entries, place)?;
+    fn block(&mut self, entries: &[Entry<'_>], tenancy: &TenancyPattern) -> Result<(), RulesError> {
+        for (word, resource) in UNNAMED {
+            self.unnamed(word, resource, entries, tenancy)?;
         }
         for entry in entries {
             let (word, position) = (&*entry.word(), entry.position);
-            let noun = word.strip_suffix(PREFIX).unwrap_or(word);
-            let is_prefix = noun != word;
+            let keyword = word.strip_suffix(PREFIX).unwrap_or(word);
+            let is_prefix = keyword != word;
             if word.is_ascii() && !entry.key().chars().take(word.len()).all(|c| c.is_ascii()) {
-                let key = shown(entry.key());
+                let key = sanitize_name(entry.key());
                 self.warn(position, format!("\"{key}\" is read as \"{word}\"; write it in ASCII"));
             }
-            if let Some((_, resource)) = NAMED.into_iter().find(|(known, _)| *known == noun) {
-                let kind = Kind { word, resource, is_prefix, place, position };
+            if let Some((_, resource)) = NAMED.into_iter().find(|(known, _)| *known == keyword) {
+                let kind = RuleKind { word, resource, is_prefix, tenancy, position };
                 for body in bodies(word, *entry)? {
                     self.named(kind, &body)?;
                 }
-            } else if BLOCKS.contains(&noun) {
+            } else if BLOCKS.contains(&keyword) {
                 self.parsed.has_blocks = true;
-                if self.dialect == Dialect::Own {
-                    self.nested(word, *entry, place)?;
+                if self.dialect == Dialect::Native {
+                    self.nested(word, *entry, tenancy)?;
                 }
-            } else if noun == "identity" {
+            } else if keyword == "identity" {
                 self.identity(word, *entry);
-            } else if PLAIN.iter().all(|(known, _)| *known != word) {
+            } else if UNNAMED.iter().all(|(known, _)| *known != word) {
                 self.unknown(entry, "rule", rule_words);
             }
         }
@@ -162,19 +162,19 @@ impl Reading<'_> {
     }
 
     /// Parses the rule for an unnamed resource, if the block has one.
-    fn plain(
+    fn unnamed(
         &mut self,
         word: &'static str,
         resource: Resource,
         entries: &[Entry<'_>],
-        place: &Place,
+        tenancy: &TenancyPattern,
     ) -> Result<(), RulesError> {
         let Some(field) = self.field(word, entries)?.filter(|field| !field.text.is_empty()) else {
             return Ok(());
         };
         let invalid = || RulesError::Plain { rule: word, level: escaped(field.text) };
         let policy = field.setting(false).ok_or_else(invalid)?;
-        belongs(word, resource, policy.level, place)?;
+        check_tenancy(word, resource, policy.level, tenancy)?;
         // Consul drops such a rule when it merges policies.
         let only_restricts = !policy.is_lower_case;
         if only_restricts {
@@ -182,18 +182,18 @@ impl Reading<'_> {
             let message = format!("{word} = {text:?} grants nothing; write {lower:?}");
             self.warn(field.position, message);
         }
-        if !only_restricts || self.dialect == Dialect::Own {
-            let (place, label, intentions) = (place.clone(), None, None);
+        if !only_restricts || self.dialect == Dialect::Native {
+            let (tenancy, label, intentions) = (tenancy.clone(), None, None);
             let statement =
-                Statement { place, resource, label, policy, intentions, only_restricts };
+                Statement { tenancy, resource, label, policy, intentions, only_restricts };
             self.parsed.statements.push(statement);
         }
         Ok(())
     }
 
     /// Parses a rule for a named resource.
-    fn named(&mut self, kind: Kind<'_>, body: &Body<'_>) -> Result<(), RulesError> {
-        let Kind { word, position, .. } = kind;
+    fn named(&mut self, kind: RuleKind<'_>, body: &Body<'_>) -> Result<(), RulesError> {
+        let RuleKind { word, position, .. } = kind;
         if body.is_listed {
             let message =
                 format!("{word} is a list; write one {word} \"NAME\" block for each name");
@@ -204,8 +204,10 @@ impl Reading<'_> {
             return Ok(());
         };
         if label.ends_with('*') {
-            let message =
-                format!("\"*\" in {word} \"{}\" is not a wildcard; use a prefix", shown(label));
+            let message = format!(
+                "\"*\" in {word} \"{}\" is not a wildcard; use a prefix",
+                sanitize_name(label)
+            );
             self.warn(position, message);
         }
         let statement = match body.after_surplus_labels() {
@@ -221,11 +223,11 @@ impl Reading<'_> {
 
     fn rule(
         &mut self,
-        kind: Kind<'_>,
+        kind: RuleKind<'_>,
         label: &Str,
         entries: &[Entry<'_>],
     ) -> Result<Statement, RulesError> {
-        let Kind { word, resource, is_prefix, place, position } = kind;
+        let RuleKind { word, resource, is_prefix, tenancy, position } = kind;
         let known = match resource {
             Resource::Service => &["policy", "intentions"][..],
             _ => &["policy"][..],
@@ -241,13 +243,13 @@ impl Reading<'_> {
             Some(field) => Some(self.level(&format!("{word} intentions"), label, &field, false)?),
             None => None,
         };
-        belongs(word, resource, policy.level, place)?;
+        check_tenancy(word, resource, policy.level, tenancy)?;
         for entry in entries.iter().filter(|entry| !known.iter().any(|name| entry.is(name))) {
             let words = || known.iter().map(|&name| name.to_owned()).collect();
             self.unknown(entry, &format!("{word} setting"), words);
         }
-        let (place, label) = (place.clone(), Some(Label { text: label.clone(), is_prefix }));
-        Ok(Statement { place, resource, label, policy, intentions, only_restricts: false })
+        let (tenancy, label) = (tenancy.clone(), Some(Label { text: label.clone(), is_prefix }));
+        Ok(Statement { tenancy, resource, label, policy, intentions, only_restricts: false })
     }
 
     /// Parses an unlabeled block such as `key_prefix { policy = "write" }`.
@@ -255,7 +257,7 @@ impl Reading<'_> {
     /// Consul treats each key in it as a label, so this is a rule for the prefix `policy`; with any
     /// other setting it rejects the text. The author may have meant all names, so the block also
     /// restricts those, but grants nothing on them.
-    fn unlabelled(&mut self, kind: Kind<'_>, entries: &[Entry<'_>]) {
+    fn unlabelled(&mut self, kind: RuleKind<'_>, entries: &[Entry<'_>]) {
         let word = kind.word;
         self.parsed.has_unlabelled = true;
         self.reject(kind.position, missing_label(word, kind.is_prefix));
@@ -272,7 +274,7 @@ impl Reading<'_> {
         if as_in_consul.is_ok() {
             self.parsed.statements.append(&mut trial.parsed.statements);
         }
-        if (self.dialect == Dialect::Own || as_in_consul.is_err())
+        if (self.dialect == Dialect::Native || as_in_consul.is_err())
             && let Ok(for_all) = trial.rule(kind, &"".into(), entries)
         {
             self.parsed.statements.push(Statement { only_restricts: true, ..for_all });
@@ -280,20 +282,26 @@ impl Reading<'_> {
     }
 
     /// Reads namespace or partition blocks. One without a label grants nothing.
-    fn nested(&mut self, word: &str, entry: Entry<'_>, around: &Place) -> Result<(), RulesError> {
-        let noun = word.strip_suffix(PREFIX).unwrap_or(word);
+    fn nested(
+        &mut self,
+        word: &str,
+        entry: Entry<'_>,
+        outer: &TenancyPattern,
+    ) -> Result<(), RulesError> {
+        let keyword = word.strip_suffix(PREFIX).unwrap_or(word);
         for body in bodies(word, entry)? {
             if body.label.is_none() {
-                self.reject(entry.position, missing_label(word, noun != word));
+                self.reject(entry.position, missing_label(word, keyword != word));
             }
             let label = body.label.cloned().unwrap_or_default();
-            if label.len() > MAX_PLACE_LABEL {
-                let problem = format!("its label is longer than {MAX_PLACE_LABEL} bytes");
-                return Err(RulesError::Elsewhere { rule: word.to_owned(), problem });
+            if label.len() > MAX_TENANCY_LABEL {
+                let problem = format!("its label is longer than {MAX_TENANCY_LABEL} bytes");
+                return Err(RulesError::Tenancy { rule: word.to_owned(), problem });
             }
-            let inside = self.inside(word, noun, noun != word, &label, around)?;
+            let nested_tenancy =
+                self.nested_tenancy(word, keyword, keyword != word, &label, outer)?;
             let first = self.parsed.statements.len();
-            self.block(&body.entries, &inside)?;
+            self.block(&body.entries, &nested_tenancy)?;
             for statement in self.parsed.statements.iter_mut().skip(first) {
                 statement.only_restricts |= body.label.is_none();
             }
@@ -334,7 +342,7 @@ impl Reading<'_> {
             self.warn(position, format!("{word} is set more than once; keep one"));
         }
         let others =
-            values.iter().filter(|(other, ..)| *other != key && self.dialect == Dialect::Own);
+            values.iter().filter(|(other, ..)| *other != key && self.dialect == Dialect::Native);
         let cap = others.filter_map(|(_, text, _)| Level::parse(text)).reduce(Level::narrower);
         let text = if text.is_empty() && cap == Some(Level::Deny) { "deny" } else { text };
         Ok(Some(Field { text, cap, position }))
@@ -367,17 +375,17 @@ impl Reading<'_> {
         Ok(setting)
     }
 
-    fn unknown(&mut self, entry: &Entry<'_>, what: &str, known: impl Fn() -> Vec<String>) {
+    fn unknown(&mut self, entry: &Entry<'_>, kind: &str, known: impl Fn() -> Vec<String>) {
         if self.parsed.has_more {
             return;
         }
-        let word = shown(entry.key());
-        let hint = proposal(&word, known().iter().map(String::as_str));
-        self.warn(entry.position, format!("unknown {what} \"{word}\" has no effect{hint}"));
+        let word = sanitize_name(entry.key());
+        let hint = suggestion_suffix(&word, known().iter().map(String::as_str));
+        self.warn(entry.position, format!("unknown {kind} \"{word}\" has no effect{hint}"));
     }
 
     fn warn(&mut self, position: Position, message: String) {
-        self.parsed.has_more |= !note(&mut self.parsed.warnings, position, message);
+        self.parsed.has_more |= !add_finding(&mut self.parsed.warnings, position, message);
     }
 
     /// Warns about an unambiguous form that earlier releases accepted but Consul rejects.
@@ -386,34 +394,36 @@ impl Reading<'_> {
     }
 
     fn reject(&mut self, position: Position, message: String) {
-        self.parsed.has_more |= !note(&mut self.parsed.defects, position, message);
+        self.parsed.has_more |= !add_finding(&mut self.parsed.defects, position, message);
     }
 
     /// Returns the tenancy pattern of a nested block. Only policies in the default partition and
     /// namespace may refer to others.
-    fn inside(
+    fn nested_tenancy(
         &self,
         key: &str,
-        noun: &str,
+        keyword: &str,
         is_prefix: bool,
         label: &Str,
-        around: &Place,
-    ) -> Result<Place, RulesError> {
+        outer: &TenancyPattern,
+    ) -> Result<TenancyPattern, RulesError> {
         let name: Str = label.to_lowercase().into();
         let pattern = if is_prefix { Pattern::Prefix(name) } else { Pattern::Exact(name) };
-        let place = match noun {
-            "namespace" => Place { partition: around.partition.clone(), namespace: pattern },
-            _ => Place { partition: pattern, namespace: Pattern::Exact(DEFAULT.into()) },
+        let tenancy = match keyword {
+            "namespace" => {
+                TenancyPattern { partition: outer.partition.clone(), namespace: pattern }
+            }
+            _ => TenancyPattern { partition: pattern, namespace: Pattern::Exact(DEFAULT.into()) },
         };
-        if *self.home == Tenancy::default() || place == Place::of(self.home) {
-            return Ok(place);
+        if *self.home == Tenancy::default() || tenancy == TenancyPattern::exact(self.home) {
+            return Ok(tenancy);
         }
         let problem = format!(
-            "a policy in {} cannot have rules for {noun} \"{}\"",
+            "a policy in {} cannot have rules for {keyword} \"{}\"",
             self.home,
             escaped(label)
         );
-        Err(RulesError::Elsewhere { rule: key.to_owned(), problem })
+        Err(RulesError::Tenancy { rule: key.to_owned(), problem })
     }
 }
 
@@ -428,12 +438,12 @@ impl Field<'_> {
 }
 
 /// Adds a finding unless it is a duplicate. Returns `false` if the list is full.
-fn note(findings: &mut Vec<HclError>, position: Position, message: String) -> bool {
+fn add_finding(findings: &mut Vec<HclError>, position: Position, message: String) -> bool {
     if findings.iter().any(|known| known.message == message) {
         return true;
     }
-    let has_room = findings.len() < MAX_FINDINGS;
-    if has_room {
+    let has_capacity = findings.len() < MAX_FINDINGS;
+    if has_capacity {
         findings.push(HclError {
             line: position.line,
             column: position.column,
@@ -441,7 +451,7 @@ fn note(findings: &mut Vec<HclError>, position: Position, message: String) -> bo
             kind: HclErrorKind::Other,
         });
     }
-    has_room
+    has_capacity
 }
 
 fn missing_label(word: &str, is_prefix: bool) -> String {
@@ -453,7 +463,7 @@ fn missing_label(word: &str, is_prefix: bool) -> String {
 fn rule_words() -> Vec<String> {
     let labelled = NAMED.into_iter().map(|(word, _)| word).chain(BLOCKS);
     let labelled = labelled.flat_map(|word| [word.to_owned(), format!("{word}{PREFIX}")]);
-    labelled.chain(PLAIN.map(|(word, _)| word.to_owned())).collect()
+    labelled.chain(UNNAMED.map(|(word, _)| word.to_owned())).collect()
 }
 
 fn bodies<'d>(word: &str, entry: Entry<'d>) -> Result<Vec<Body<'d>>, RulesError> {
@@ -463,13 +473,18 @@ fn bodies<'d>(word: &str, entry: Entry<'d>) -> Result<Vec<Body<'d>>, RulesError>
 }
 
 /// Rejects rules that are valid only in the default namespace.
-fn belongs(rule: &str, resource: Resource, level: Level, place: &Place) -> Result<(), RulesError> {
+fn check_tenancy(
+    rule: &str,
+    resource: Resource,
+    level: Level,
+    tenancy: &TenancyPattern,
+) -> Result<(), RulesError> {
     let writes_nodes = resource == Resource::Node && level == Level::Write;
-    if place.namespace == Pattern::Exact(DEFAULT.into())
-        || !(writes_nodes || SHARED.contains(&resource))
+    if tenancy.namespace == Pattern::Exact(DEFAULT.into())
+        || !(writes_nodes || NON_NAMESPACED.contains(&resource))
     {
         return Ok(());
     }
     let problem = "such rules are valid only in the namespace \"default\"".to_owned();
-    Err(RulesError::Elsewhere { rule: rule.to_owned(), problem })
+    Err(RulesError::Tenancy { rule: rule.to_owned(), problem })
 }

@@ -9,8 +9,8 @@ fn stored(texts: &[&str], default: DefaultPolicy) -> Authorizer {
     Authorizer::new(Rules::merged(&texts.iter().map(load).collect::<Vec<_>>()), default)
 }
 
-fn allows(texts: &[&str], asked: &str) -> bool {
-    stored(texts, DefaultPolicy::Deny).allows(&right(asked))
+fn allows(texts: &[&str], request: &str) -> bool {
+    stored(texts, DefaultPolicy::Deny).allows(&permission(request))
 }
 
 fn warnings(text: &str) -> Vec<String> {
@@ -19,7 +19,7 @@ fn warnings(text: &str) -> Vec<String> {
 
 #[test]
 fn unlabeled_rule_is_rejected_and_grants_nothing_when_stored() {
-    for (text, asked) in [
+    for (text, request) in [
         (r#"service_prefix { name = "web" policy = "write" }"#, "service:read billing"),
         (r#"service_prefix { name = "web" policy = "write" }"#, "service:read policy"),
         (r#"key_prefix { prefix = "app/" policy = "write" }"#, "key:read billing"),
@@ -34,7 +34,7 @@ fn unlabeled_rule_is_rejected_and_grants_nothing_when_stored() {
     ] {
         let error = Rules::parse(text).unwrap_err().to_string();
         assert!(error.contains(" has no label; write "), "{text}: {error}");
-        assert!(!allows(&[text], asked), "{text}");
+        assert!(!allows(&[text], request), "{text}");
         assert!(warnings(text)[0].contains("may grant less"), "{text}");
     }
 }
@@ -44,8 +44,11 @@ fn stored_unlabeled_rule_still_restricts() {
     let denial = r#"key_prefix { prefix = "secret/" policy = "deny" }"#;
     assert!(!allows(&[denial, r#"key_prefix "" { policy = "write" }"#], "key:read secret/a"));
     assert!(allows(&[denial, r#"key_prefix "app/" { policy = "write" }"#], "key:write app/a"));
-    let open = stored(&[r#"key_prefix { policy = "read" }"#], DefaultPolicy::Allow);
-    assert!(open.allows(&right("key:read a")) && !open.allows(&right("key:write a")));
+    let default_allow = stored(&[r#"key_prefix { policy = "read" }"#], DefaultPolicy::Allow);
+    assert!(
+        default_allow.allows(&permission("key:read a"))
+            && !default_allow.allows(&permission("key:write a"))
+    );
 }
 
 #[test]
@@ -59,8 +62,11 @@ fn restrict_only_rule_overrides_broader_rules() {
     let broad = Rules::parse(r#"key_prefix "" { policy = "write" }"#).unwrap();
     let rules = Rules::merged([&narrow.without_grants(), &broad]);
     let authorizer = Authorizer::new(rules, DefaultPolicy::Deny);
-    let asked = ["key:write a", "key:read secret/a", "key:write secret/a"];
-    assert_eq!(asked.map(|asked| authorizer.allows(&right(asked))), [true, true, false]);
+    let requests = ["key:write a", "key:read secret/a", "key:write secret/a"];
+    assert_eq!(
+        requests.map(|requests| authorizer.allows(&permission(requests))),
+        [true, true, false]
+    );
 }
 
 #[test]
@@ -92,15 +98,15 @@ fn json_is_as_lenient_as_in_consul() {
         (r#"{"key_prefix": {"": {"policy": "write"}}} and more"#, true),
         (r#"{"key_prefix": {"": {"policy": "write"}} "acl": "write"}"#, true),
     ] {
-        assert_eq!(decided(&[text], "key:write a"), Some(true), "{text}");
-        assert_eq!(decided(&[text], "acl:read"), None, "{text}");
+        assert_eq!(decide(&[text], "key:write a"), Some(true), "{text}");
+        assert_eq!(decide(&[text], "acl:read"), None, "{text}");
         assert_eq!(!warnings(text).is_empty(), is_warned, "{text}");
     }
 }
 
 #[test]
 fn accepts_unambiguous_legacy_forms_with_warning() {
-    for (text, asked) in [
+    for (text, request) in [
         (r#"{"key": {"a\/b": {"policy": "read"}}}"#, "key:read a/b"),
         (r#"{"key": {"\ud83d\ude00": {"policy": "read"}}}"#, "key:read \u{1f600}"),
         (r#"key = [{ a = { policy = "read" } }]"#, "key:read a"),
@@ -108,7 +114,7 @@ fn accepts_unambiguous_legacy_forms_with_warning() {
         (r#"key = { a = { policy = "read" } } key = { b = { policy = "read" } }"#, "key:read a"),
     ] {
         assert!(Rules::parse(text).is_ok(), "{text}");
-        assert!(allows(&[text], asked), "{text}");
+        assert!(allows(&[text], request), "{text}");
         assert!(warnings(text)[0].contains("Consul rejects this form"), "{text}");
     }
 }
@@ -173,21 +179,24 @@ fn warns_about_misspelled_keywords() {
 
 #[test]
 fn default_allow_hides_imported_rows_from_token_with_denials() {
-    let far = crate::Scope::peer("default", "east");
-    let sees = |text: &str| {
+    let imported = crate::Scope::peer("default", "east");
+    let can_read = |text: &str| {
         let authorizer = stored(&[text], DefaultPolicy::Allow);
         let name = Str::from("x");
-        (authorizer.sees_node(&far, &name), authorizer.sees_service(&far, &"default".into(), &name))
+        (
+            authorizer.can_read_node(&imported, &name),
+            authorizer.can_read_service(&imported, &"default".into(), &name),
+        )
     };
-    assert_eq!(sees(""), (true, true));
-    assert_eq!(sees(r#"node_prefix "" { policy = "deny" }"#), (false, true));
-    assert_eq!(sees(r#"service "x" { policy = "deny" }"#), (true, false));
+    assert_eq!(can_read(""), (true, true));
+    assert_eq!(can_read(r#"node_prefix "" { policy = "deny" }"#), (false, true));
+    assert_eq!(can_read(r#"service "x" { policy = "deny" }"#), (true, false));
 }
 
 #[test]
 fn uppercase_datacenter_name_only_restricts() {
     let policy = Policy { datacenters: vec!["DC1".into()], ..Policy::new(&Tenancy::default()) };
-    assert!(!policy.holds_in("dc1") && policy.only_restricts_in("dc1"));
+    assert!(!policy.applies_in("dc1") && policy.only_restricts_in("dc1"));
     assert!(policy.warnings()[0].contains("\"DC1\""));
 }
 
@@ -248,7 +257,7 @@ proptest! {
     #[test]
     fn quoted_label_round_trips(label in "[a$\\{\\}\"\\\\\n\u{0}\u{e123}ü]{0,8}") {
         let text = format!("key {} {{ policy = \"read\" }}", quoted_label(&label));
-        prop_assert_eq!(decided(&[&text], &format!("key:read {label}")), Some(true));
+        prop_assert_eq!(decide(&[&text], &format!("key:read {label}")), Some(true));
     }
 }
 

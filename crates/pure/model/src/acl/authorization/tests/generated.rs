@@ -30,21 +30,21 @@ fn has_blocks(text: &str) -> bool {
 
 /// Asserts that the rules allow nothing that Consul denied. Returns `true` if they also allow
 /// everything it allowed.
-fn is_equal(probes: &[String], case: &Case, rules: &[Rules]) -> bool {
-    let mut is_equal = true;
+fn matches_consul(probes: &[String], case: &Case, rules: &[Rules]) -> bool {
+    let mut is_exact = true;
     for (default, recorded) in
         [(DefaultPolicy::Deny, &case.deny), (DefaultPolicy::Allow, &case.allow)]
     {
         assert_eq!(recorded.len(), probes.len());
         let authorizer = Authorizer::new(Rules::merged(rules), default);
         for (probe, digit) in probes.iter().zip(recorded.chars()) {
-            let (ours, consul) = (authorizer.allows(&right(probe)), digit == '1');
-            assert!(consul || !ours, "{probe} under {default:?}: {:#?}", case.accepted);
+            let (actual, consul) = (authorizer.allows(&permission(probe)), digit == '1');
+            assert!(consul || !actual, "{probe} under {default:?}: {:#?}", case.accepted);
             // Unlike in Consul, a rule also restricts case variants of a service name.
-            is_equal &= ours == consul || probe.contains(char::is_uppercase);
+            is_exact &= actual == consul || probe.contains(char::is_uppercase);
         }
     }
-    is_equal
+    is_exact
 }
 
 /// Returns `true` if a policy has a non-lowercase name or level, where we are deliberately
@@ -87,10 +87,10 @@ fn stored_policies_grant_no_more_than_in_consul() {
     for case in cases.iter().filter(|case| !case.accepted.iter().any(|text| has_blocks(text))) {
         let rules: Vec<Rules> =
             case.accepted.iter().map(|text| Rules::load(text, &home).expect(text)).collect();
-        let is_equal = is_equal(&probes, case, &rules);
+        let is_exact = matches_consul(&probes, case, &rules);
         let is_warned = case.accepted.iter().any(|text| !Rules::warnings(text, &home).is_empty());
-        assert!(is_equal || is_warned || has_upper_case(case), "{:#?}", case.accepted);
-        exact += usize::from(is_equal);
+        assert!(is_exact || is_warned || has_upper_case(case), "{:#?}", case.accepted);
+        exact += usize::from(is_exact);
     }
     assert!(exact > cases.len() / 2, "{exact}");
 }
@@ -104,6 +104,10 @@ fn restored_policies_grant_the_same_as_in_consul() {
             None => Rules::load(text, &Tenancy::default()).expect(text),
         };
         let rules: Vec<Rules> = case.accepted.iter().map(restored).collect();
-        assert!(is_equal(&probes, case, &rules) || has_upper_case(case), "{:#?}", case.accepted);
+        assert!(
+            matches_consul(&probes, case, &rules) || has_upper_case(case),
+            "{:#?}",
+            case.accepted
+        );
     }
 }

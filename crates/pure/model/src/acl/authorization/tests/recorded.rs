@@ -3,7 +3,7 @@
 use super::*;
 
 /// Policy text, granted permissions and denied permissions.
-const TAKEN: [(&str, &str, &str); 21] = [
+const ACCEPTED: [(&str, &str, &str); 21] = [
     ("", "", "acl:read,key:read a"),
     ("{}", "", "acl:read"),
     ("acl = \"\"", "", "acl:read"),
@@ -60,7 +60,7 @@ const TAKEN: [(&str, &str, &str); 21] = [
 ];
 
 /// Policy text and the expected prefix of its error.
-const REFUSED: [(&str, &str); 14] = [
+const REJECTED: [(&str, &str); 14] = [
     ("nonsense", "Failed to parse ACL rules: At 1:"),
     ("service \"a\" {", "Failed to parse ACL rules: At 1:"),
     ("acl = \"list\"", "Invalid acl policy: \"list\""),
@@ -89,12 +89,12 @@ const REFUSED: [(&str, &str); 14] = [
 /// acl/A-7, acl/A-11
 #[test]
 fn accepted_policies_match_consul() {
-    for (text, given, lacking) in TAKEN {
+    for (text, granted, denied) in ACCEPTED {
         let rules = Rules::parse(text).unwrap_or_else(|error| panic!("{text}: {error}"));
         let authorizer = Authorizer::new(rules, DefaultPolicy::Deny);
-        for (list, expected) in [(given, true), (lacking, false)] {
-            for asked in list.split(',').filter(|asked| !asked.is_empty()) {
-                assert_eq!(authorizer.allows(&right(asked)), expected, "{text}: {asked}");
+        for (list, expected) in [(granted, true), (denied, false)] {
+            for request in list.split(',').filter(|request| !request.is_empty()) {
+                assert_eq!(authorizer.allows(&permission(request)), expected, "{text}: {request}");
             }
         }
     }
@@ -102,9 +102,9 @@ fn accepted_policies_match_consul() {
 
 #[test]
 fn parse_errors_match_consul() {
-    for (text, expected) in REFUSED {
-        let refusal = Rules::parse(text).unwrap_err().to_string();
-        assert!(refusal.starts_with(expected), "{text}: {refusal}");
-        assert!(!refusal.contains('\n'), "{refusal}");
+    for (text, expected) in REJECTED {
+        let error = Rules::parse(text).unwrap_err().to_string();
+        assert!(error.starts_with(expected), "{text}: {error}");
+        assert!(!error.contains('\n'), "{error}");
     }
 }

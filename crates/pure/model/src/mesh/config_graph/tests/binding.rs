@@ -2,20 +2,24 @@
 
 use serde_json::{Value, json};
 
-use super::Shop;
-use crate::{Tenancy, Timestamp, mesh::config_graph::settle};
+use super::TestEntries;
+use crate::{Tenancy, Timestamp, mesh::config_graph::reconcile_gateway_status};
 
 const NOON: Timestamp = Timestamp(43_200_000_000_000);
 
-impl Shop {
+impl TestEntries {
     /// Writes an entry and reconciles all statuses.
     fn put_at(&mut self, now: Timestamp, json: &Value) {
         assert_eq!(self.put(json), "fine", "{json}");
-        for entry in settle(&self.clone(), now) {
+        for entry in reconcile_gateway_status(&self.clone(), now) {
             let key = (Tenancy::default(), entry.kind().to_owned(), entry.name().to_string());
             self.entries.insert(key, entry);
         }
-        assert_eq!(settle(self, Timestamp(0)), [], "reconciliation is idempotent");
+        assert_eq!(
+            reconcile_gateway_status(self, Timestamp(0)),
+            [],
+            "reconciliation is idempotent"
+        );
     }
 
     /// Returns an entry's conditions, one per line.
@@ -47,15 +51,15 @@ fn tcp_route(name: &str, section: &str) -> Value {
 
 #[test]
 fn route_binds_once_gateway_is_valid() {
-    let mut shop = Shop::default();
-    shop.put_at(NOON, &tcp_route("db", "db"));
+    let mut store = TestEntries::default();
+    store.put_at(NOON, &tcp_route("db", "db"));
     let valid = "True Accepted : route is valid\n";
     let absent = format!("{valid}False GatewayNotFound db: gateway was not found\n");
-    assert_eq!(shop.status("tcp-route", "db"), absent);
+    assert_eq!(store.status("tcp-route", "db"), absent);
 
-    shop.put_at(NOON, &gateway(&json!([{"Kind": "file-system-certificate", "Name": "files"}])));
+    store.put_at(NOON, &gateway(&json!([{"Kind": "file-system-certificate", "Name": "files"}])));
     assert_eq!(
-        shop.status("api-gateway", "edge"),
+        store.status("api-gateway", "edge"),
         "False InvalidCertificates : gateway references invalid certificates\n\
          False NoConflict web: listener has no route conflicts\n\
          False NoConflict db: listener has no route conflicts\n\
@@ -63,56 +67,56 @@ fn route_binds_once_gateway_is_valid() {
          True ResolvedRefs db: resolved refs\n"
     );
     let unbound = "False FailedToBind db: failed to bind route to gateway edge: gateway has not been accepted\n";
-    assert_eq!(shop.status("tcp-route", "db"), format!("{valid}{unbound}"));
+    assert_eq!(store.status("tcp-route", "db"), format!("{valid}{unbound}"));
 
-    shop.put_at(NOON, &json!({"Kind": "file-system-certificate", "Name": "files"}));
-    assert!(shop.status("api-gateway", "edge").starts_with("True Accepted : gateway is valid\n"));
+    store.put_at(NOON, &json!({"Kind": "file-system-certificate", "Name": "files"}));
+    assert!(store.status("api-gateway", "edge").starts_with("True Accepted : gateway is valid\n"));
     let bound = format!("{valid}True Bound db: successfully bound route\n");
-    assert_eq!(shop.status("tcp-route", "db"), bound);
+    assert_eq!(store.status("tcp-route", "db"), bound);
 }
 
 #[test]
 fn tcp_listener_with_two_routes_is_conflicted() {
-    let mut shop = Shop::default();
-    shop.put_at(NOON, &gateway(&json!([])));
-    shop.put_at(NOON, &tcp_route("one", ""));
-    assert!(!shop.status("api-gateway", "edge").contains("RouteConflict"));
-    shop.put_at(NOON, &tcp_route("two", "db"));
+    let mut store = TestEntries::default();
+    store.put_at(NOON, &gateway(&json!([])));
+    store.put_at(NOON, &tcp_route("one", ""));
+    assert!(!store.status("api-gateway", "edge").contains("RouteConflict"));
+    store.put_at(NOON, &tcp_route("two", "db"));
     let conflict = "True RouteConflict db: TCP-based listeners currently only support";
-    assert!(shop.status("api-gateway", "edge").contains(conflict));
-    assert!(shop.status("tcp-route", "one").contains("True Bound "));
+    assert!(store.status("api-gateway", "edge").contains(conflict));
+    assert!(store.status("tcp-route", "one").contains("True Bound "));
 }
 
 #[test]
 fn status_explains_why_route_is_not_bound() {
-    let mut shop = Shop::default();
-    shop.put_at(NOON, &gateway(&json!([])));
+    let mut store = TestEntries::default();
+    store.put_at(NOON, &gateway(&json!([])));
     let mut route = |section: &str, host: &str, service: &str| {
         let services: Vec<Value> =
             service.split_terminator(' ').map(|name| json!({ "Name": name })).collect();
         let entry = json!({"Kind": "http-route", "Name": "r", "Hostnames": [host],
             "Parents": [{"Name": "edge", "SectionName": section}], "Rules": [{"Services": services}]});
-        shop.put_at(NOON, &entry);
-        shop.status("http-route", "r")
+        store.put_at(NOON, &entry);
+        store.status("http-route", "r")
     };
-    let refused = route("web", "a.example.com", "web");
-    assert!(refused.contains("InvalidDiscoveryChain : route protocol does not match"), "{refused}");
-    let refused = route("web", "a.example.com", "");
-    assert!(refused.contains("NoUpstreamServicesTargeted : route must target"), "{refused}");
-    assert!(refused.contains("FailedToBind web: failed to bind route to gateway edge: route has"));
+    let failure = route("web", "a.example.com", "web");
+    assert!(failure.contains("InvalidDiscoveryChain : route protocol does not match"), "{failure}");
+    let failure = route("web", "a.example.com", "");
+    assert!(failure.contains("NoUpstreamServicesTargeted : route must target"), "{failure}");
+    assert!(failure.contains("FailedToBind web: failed to bind route to gateway edge: route has"));
     let defaults = json!({"Kind": "service-defaults", "Name": "web", "Protocol": "http"});
-    assert_eq!(shop.put(&defaults), "fine");
+    assert_eq!(store.put(&defaults), "fine");
     let mut route = |section: &str, host: &str| {
         let entry = json!({"Kind": "http-route", "Name": "r", "Hostnames": [host],
             "Parents": [{"Name": "edge", "SectionName": section}],
             "Rules": [{"Services": [{"Name": "web"}]}]});
-        shop.put_at(NOON, &entry);
-        let status = shop.status("http-route", "r");
+        store.put_at(NOON, &entry);
+        let status = store.status("http-route", "r");
         status.lines().nth(1).unwrap().to_owned()
     };
     assert_eq!(route("", "a.example.com"), "True Bound : successfully bound route");
-    let failed = |section: &str, why: &str| {
-        format!("False FailedToBind {section}: failed to bind route to gateway edge: {why}")
+    let failed = |section: &str, reason: &str| {
+        format!("False FailedToBind {section}: failed to bind route to gateway edge: {reason}")
     };
     let no_host = "listener web has none of the route's hostnames";
     assert_eq!(route("web", "example.org"), failed("web", no_host));
@@ -122,35 +126,35 @@ fn status_explains_why_route_is_not_bound() {
 
 #[test]
 fn transition_time_changes_only_with_the_condition() {
-    let mut shop = Shop::default();
-    shop.put_at(Timestamp(1), &gateway(&json!([])));
-    shop.put_at(Timestamp(2), &tcp_route("db", "db"));
-    shop.put_at(Timestamp(3), &tcp_route("more", "db"));
+    let mut store = TestEntries::default();
+    store.put_at(Timestamp(1), &gateway(&json!([])));
+    store.put_at(Timestamp(2), &tcp_route("db", "db"));
+    store.put_at(Timestamp(3), &tcp_route("more", "db"));
     let key = (Tenancy::default(), "api-gateway".to_owned(), "edge".to_owned());
-    let conditions = &shop.entries[&key].status().unwrap().conditions;
+    let conditions = &store.entries[&key].status().unwrap().conditions;
     let times = conditions.iter().map(|condition| condition.last_transition_time.unwrap().0);
     assert_eq!(times.collect::<Vec<_>>(), [1, 1, 3, 1, 1]);
 }
 
 #[test]
 fn rejects_protocol_change_that_breaks_ingress() {
-    let mut shop = Shop::default();
+    let mut store = TestEntries::default();
     let http = json!({"Protocol": "http"});
-    assert_eq!(shop.defaults("web", &http), "fine");
+    assert_eq!(store.defaults("web", &http), "fine");
     let listener = |port: u16, protocol: &str, service: &str| json!({"Port": port, "Protocol": protocol, "Services": [{"Name": service}]});
     let listeners = json!([listener(80, "http", "web"), listener(81, "tcp", "db")]);
     let ingress = json!({"Kind": "ingress-gateway", "Name": "in", "Listeners": listeners});
-    assert_eq!(shop.put(&ingress), "fine");
-    let refused = |service: &str, spoken: &str, expected: &str| {
+    assert_eq!(store.put(&ingress), "fine");
+    let failure = |service: &str, actual_protocol: &str, expected: &str| {
         format!(
-            "service {service:?} has protocol {spoken:?}, which does not match defined listener protocol {expected:?}"
+            "service {service:?} has protocol {actual_protocol:?}, which does not match defined listener protocol {expected:?}"
         )
     };
-    assert_eq!(shop.defaults("web", &json!({})), refused("web", "tcp", "http"));
-    assert_eq!(shop.delete("service-defaults", "web"), refused("web", "tcp", "http"));
+    assert_eq!(store.defaults("web", &json!({})), failure("web", "tcp", "http"));
+    assert_eq!(store.delete("service-defaults", "web"), failure("web", "tcp", "http"));
     // A `tcp` listener accepts any service until it gets a router or splitter.
-    assert_eq!(shop.defaults("db", &http), "fine");
+    assert_eq!(store.defaults("db", &http), "fine");
     let splits = json!([{"Weight": 100}]);
     let splitter = json!({"Kind": "service-splitter", "Name": "db", "Splits": splits});
-    assert_eq!(shop.put(&splitter), refused("db", "http", "tcp"));
+    assert_eq!(store.put(&splitter), failure("db", "http", "tcp"));
 }

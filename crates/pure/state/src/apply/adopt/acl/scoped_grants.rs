@@ -11,20 +11,20 @@ use model::acl::Grants;
 
 /// Merges the grants of a token and its roles as Consul does. Returns `None` if merging loses
 /// nothing.
-pub(super) fn flattened(own: &Grants, of_roles: Vec<&Grants>) -> Option<Grants> {
-    if of_roles.is_empty() {
+pub(super) fn flattened(token_grants: &Grants, role_grants: Vec<&Grants>) -> Option<Grants> {
+    if role_grants.is_empty() {
         return None;
     }
-    let all: Vec<&Grants> = [own].into_iter().chain(of_roles).collect();
+    let all: Vec<&Grants> = [token_grants].into_iter().chain(role_grants).collect();
     let mut is_narrowed = false;
     let mut services = BTreeMap::new();
     for identity in all.iter().flat_map(|grants| &grants.service_identities) {
         match services.entry(&identity.service_name) {
             Entry::Vacant(entry) => _ = entry.insert(identity.clone()),
             Entry::Occupied(entry) => {
-                let known = &mut entry.into_mut().datacenters;
-                is_narrowed |= known.is_empty() != identity.datacenters.is_empty();
-                known.extend(identity.datacenters.iter().cloned());
+                let datacenters = &mut entry.into_mut().datacenters;
+                is_narrowed |= datacenters.is_empty() != identity.datacenters.is_empty();
+                datacenters.extend(identity.datacenters.iter().cloned());
             }
         }
     }
@@ -33,7 +33,7 @@ pub(super) fn flattened(own: &Grants, of_roles: Vec<&Grants>) -> Option<Grants> 
         let first = *templates.entry(policy.rules()).or_insert(policy);
         let is_covered = match policy.datacenters.is_empty() {
             true => first.datacenters.is_empty(),
-            false => policy.datacenters.iter().all(|name| first.holds_in(name)),
+            false => policy.datacenters.iter().all(|name| first.applies_in(name)),
         };
         is_narrowed |= !is_covered;
     }

@@ -3,11 +3,11 @@
 
 use model::{
     Tenancy, Timestamp,
-    acl::{Access, Authorizer, DefaultPolicy, Names, Resource, Right, Rules},
+    acl::{Access, Authorizer, DefaultPolicy, Names, Permission, Resource, Rules},
 };
 use serde_json::{Value, json};
 
-use crate::{Restored, apply::adopt::adopt, official::kinds, query};
+use crate::{Restored, apply::adopt::adopt, consul_snapshot::kinds, query};
 
 fn restored(rows: &[(u8, Value)]) -> Restored {
     let mut state = b"\x81\xa9LastIndex\x01".to_vec();
@@ -32,16 +32,16 @@ fn may_write(restored: &Restored, resource: Resource, name: &str) -> bool {
     let query =
         query::TokenGetExpanded { tenancy: Tenancy::default(), accessor: "accessor".into() };
     let Some(token) = restored.store.query(&query) else { panic!() };
-    let policies = token.policies.iter().filter(|policy| policy.holds_in("dc1"));
+    let policies = token.policies.iter().filter(|policy| policy.applies_in("dc1"));
     let rules: Vec<Rules> = policies.map(|policy| policy.load_rules().unwrap()).collect();
     let (access, names, tenancy) = (Access::Write, Names::One(name.into()), Tenancy::default());
     let authorizer = Authorizer::new(Rules::merged(&rules), DefaultPolicy::Deny);
-    authorizer.allows(&Right { resource, access, names, tenancy })
+    authorizer.allows(&Permission { resource, access, names, tenancy })
 }
 
-fn assert_named(restored: &Restored, expected: &[&str]) {
-    assert_eq!(restored.remarks.len(), expected.len(), "{:#?}", restored.remarks);
-    for (remark, expected) in restored.remarks.iter().zip(expected) {
+fn assert_warnings(restored: &Restored, expected: &[&str]) {
+    assert_eq!(restored.warnings.len(), expected.len(), "{:#?}", restored.warnings);
+    for (remark, expected) in restored.warnings.iter().zip(expected) {
         assert!(remark.contains(expected), "{remark}");
     }
 }
@@ -59,7 +59,7 @@ fn policies_keep_consul_semantics() {
     for (key, expected) in [("own", true), ("comma", true), ("policy-1", true), ("other", false)] {
         assert_eq!(may_write(&restored, Resource::Key, key), expected, "{key}");
     }
-    assert_named(&restored, &["\"blocks\" was rewritten", "\"nameless\" was rewritten"]);
+    assert_warnings(&restored, &["\"blocks\" was rewritten", "\"nameless\" was rewritten"]);
     assert_eq!(crate::acl_warnings(&restored.store), [""; 0]);
 }
 
@@ -84,7 +84,7 @@ fn warns_about_unusable_objects() {
         token(json!({"TemplatedPolicies": [{"TemplateName": "builtin/later"}]})),
         (kinds::PREPARED_QUERY, query),
     ]);
-    assert_named(
+    assert_warnings(
         &restored,
         &[
             "the policy \"bytes\": tokens with this policy are refused",
@@ -94,7 +94,7 @@ fn warns_about_unusable_objects() {
             "the prepared query \"geo-\"",
         ],
     );
-    assert_eq!(crate::acl_warnings(&restored.store), restored.remarks[..3]);
+    assert_eq!(crate::acl_warnings(&restored.store), restored.warnings[..3]);
 }
 
 #[test]
@@ -106,17 +106,20 @@ fn duplicate_identity_or_template_gains_no_datacenter() {
             "Datacenters": datacenters,
         }]})
     };
-    for (mut own, mut role, expected) in [
+    for (mut token_fields, mut role, expected) in [
         (identity(&[]), identity(&["dc2"]), false),
         (identity(&["dc2"]), identity(&["dc1"]), true),
         (template(&["dc2"]), template(&["dc1"]), false),
         (template(&[]), template(&["dc2"]), true),
     ] {
         (role["ID"], role["Name"]) = ("role".into(), "role".into());
-        own["Roles"] = json!([{"ID": "role"}]);
-        let restored = restored(&[(kinds::ACL_ROLE, role), token(own)]);
+        token_fields["Roles"] = json!([{"ID": "role"}]);
+        let restored = restored(&[(kinds::ACL_ROLE, role), token(token_fields)]);
         assert_eq!(may_write(&restored, Resource::Service, "web"), expected);
-        assert_named(&restored, if expected { &[] } else { &["were replaced by their contents"] });
+        assert_warnings(
+            &restored,
+            if expected { &[] } else { &["were replaced by their contents"] },
+        );
     }
 }
 
@@ -124,5 +127,5 @@ fn duplicate_identity_or_template_gains_no_datacenter() {
 fn skips_token_of_non_default_namespace() {
     let restored = restored(&[token(json!({"Namespace": "team"}))]);
     assert!(restored.store.acl_token("secret", Timestamp(0)).is_none());
-    assert_named(&restored, &["1 tokens of other namespaces"]);
+    assert_warnings(&restored, &["1 tokens of other namespaces"]);
 }

@@ -4,7 +4,7 @@ use rmpv::Value as Packed;
 use serde_json::{Value as Json, json};
 
 use super::adopt;
-use crate::{Archive, Restored, official::kinds};
+use crate::{Archive, Restored, consul_snapshot::kinds};
 
 /// Converts JSON to msgpack. `¤` in a string becomes the byte 0xE9, which is invalid UTF-8.
 fn packed(value: &Json) -> Packed {
@@ -49,14 +49,14 @@ fn restored(rows: &[(u8, Json)]) -> Restored {
 
 #[test]
 fn skips_and_reports_non_utf8_key() {
-    let Restored { store, remarks } = restored(&[
+    let Restored { store, warnings } = restored(&[
         (kinds::KEY, json!({"Key": "menu/caf¤ 100%", "Value": "x"})),
         (kinds::KEY, json!({"Key": "menu/tea", "Value": "th¤"})),
     ]);
-    let kept = store.kv.rows.values().map(|row| (&*row.value.key, &row.value.value[..]));
-    assert_eq!(kept.collect::<Vec<_>>(), [("menu/tea", &b"th\xe9"[..])]);
+    let stored = store.kv.rows.values().map(|row| (&*row.value.key, &row.value.value[..]));
+    assert_eq!(stored.collect::<Vec<_>>(), [("menu/tea", &b"th\xe9"[..])]);
     assert_eq!(
-        remarks,
+        warnings,
         [
             "left out: the key menu/caf%E9%20100%25: its name (percent-encoded here) is not UTF-8; write it again under one that is"
         ]
@@ -72,7 +72,7 @@ fn skips_non_utf8_catalog_names_and_repairs_other_text() {
         });
         on_node("Check", check)
     };
-    let Restored { store, remarks } = restored(&[
+    let Restored { store, warnings } = restored(&[
         on_node("Address", json!("10.0.0.1")),
         on_node("Service", json!({"ID": "w¤b", "Service": "web"})),
         check("alive", "w¤b", ""),
@@ -86,8 +86,8 @@ fn skips_non_utf8_catalog_names_and_repairs_other_text() {
         "left out: the check alive of service instance w%E9b of node n: ",
         "changed: the check disk of node n: bytes of Output that are not UTF-8 were replaced",
     ];
-    assert_eq!(remarks.len(), 3, "{remarks:?}");
-    assert!(remarks.iter().zip(expected).all(|(is, start)| is.starts_with(start)), "{remarks:?}");
+    assert_eq!(warnings.len(), 3, "{warnings:?}");
+    assert!(warnings.iter().zip(expected).all(|(is, start)| is.starts_with(start)), "{warnings:?}");
 }
 
 #[test]
@@ -95,7 +95,7 @@ fn keeps_empty_strings_in_user_maps() {
     let empty = json!({"a": "", "b": "x"});
     let headers = json!({"Add": empty, "Set": empty});
     let config = json!({"prefix": "", "nested": empty});
-    let Restored { store, remarks } = restored(&[
+    let Restored { store, warnings } = restored(&[
         (
             kinds::CONFIG_ENTRY,
             json!({"Kind": "proxy-defaults", "Name": "global", "Mode": "", "Meta": empty, "Config": config}),
@@ -107,11 +107,11 @@ fn keeps_empty_strings_in_user_maps() {
             ]}),
         ),
     ]);
-    assert_eq!(remarks, [""; 0]);
+    assert_eq!(warnings, [""; 0]);
     let entries: Vec<Json> = store.config.rows.values().map(|row| json!(row.value)).collect();
     assert_eq!((&entries[0]["Meta"], &entries[0]["Config"]), (&empty, &config));
-    let kept = &entries[1]["Routes"][0]["Destination"]["RequestHeaders"];
-    assert_eq!((&kept["Add"], &kept["Set"]), (&empty, &empty));
+    let stored = &entries[1]["Routes"][0]["Destination"]["RequestHeaders"];
+    assert_eq!((&stored["Add"], &stored["Set"]), (&empty, &empty));
 }
 
 fn ca(intermediate: &str, config: &Json) -> Vec<(u8, Json)> {
@@ -134,11 +134,11 @@ fn ca(intermediate: &str, config: &Json) -> Vec<(u8, Json)> {
 fn skips_and_reports_secondary_datacenter_ca() {
     let primary = restored(&ca("", &json!({})));
     assert_eq!(primary.store.ca_state().unwrap().private_key.expose(), "KEY");
-    assert_eq!(primary.remarks, [""; 0]);
+    assert_eq!(primary.warnings, [""; 0]);
     let secondary = restored(&ca("INTERMEDIATE", &json!({})));
     assert!(secondary.store.ca_state().is_none());
     assert_eq!(
-        secondary.remarks,
+        secondary.warnings,
         [
             "the archive is of a secondary datacenter, and the key of its CA root is in the primary one: this cluster has a new CA, and peers need new tokens"
         ]
@@ -149,10 +149,10 @@ fn skips_and_reports_secondary_datacenter_ca() {
 fn reports_unreadable_ca_roots_and_config() {
     let mut rows = ca("", &json!({"LeafCertTTL": "soon"}));
     rows.push((kinds::CA_ROOT, json!({"ID": "cc"})));
-    let Restored { store, remarks } = restored(&rows);
+    let Restored { store, warnings } = restored(&rows);
     assert_eq!(store.ca_state().unwrap().roots.len(), 1);
-    assert_eq!(remarks[0], "left out: the CA root cc: missing field `Name`");
-    assert!(remarks[1].starts_with("changed: the CA configuration is not valid"), "{remarks:?}");
+    assert_eq!(warnings[0], "left out: the CA root cc: missing field `Name`");
+    assert!(warnings[1].starts_with("changed: the CA configuration is not valid"), "{warnings:?}");
 }
 
 #[test]
@@ -160,7 +160,7 @@ fn inspection_redacts_ca_config() {
     let state = state(&ca("", &json!({"PrivateKey": "hunter2"})));
     let meta = json!({"Version": 1, "Size": state.len()}).to_string();
     let mut shown = Vec::new();
-    let archive = Archive::of(meta.as_bytes(), state).unwrap();
+    let archive = Archive::from_parts(meta.as_bytes(), state).unwrap();
     archive.each_record(|record| shown.push(record.data)).unwrap();
     assert_eq!(shown[2], "has a secret");
 }

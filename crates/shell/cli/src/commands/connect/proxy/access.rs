@@ -4,13 +4,13 @@
 use tokio::sync::{Notify, watch};
 
 #[derive(Debug, Default)]
-pub(super) struct Access {
+pub(super) struct TokenStatus {
     suspended: watch::Sender<bool>,
     /// Triggers an immediate plan read instead of waiting for the blocking query.
     pub(super) recheck: Notify,
 }
 
-impl Access {
+impl TokenStatus {
     /// Returns a receiver that holds `true` while the proxy is suspended.
     pub(super) fn subscribe(&self) -> watch::Receiver<bool> {
         self.suspended.subscribe()
@@ -34,6 +34,7 @@ impl Access {
 
     /// Sets the flag and returns `true` if it changed.
     fn set(&self, suspended: bool) -> bool {
-        self.suspended.send_if_modified(|now| std::mem::replace(now, suspended) != suspended)
+        self.suspended
+            .send_if_modified(|current| std::mem::replace(current, suspended) != suspended)
     }
 }

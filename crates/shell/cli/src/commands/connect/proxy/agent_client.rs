@@ -4,15 +4,15 @@ use crate::client::{Client, ClientError, Request, Response};
 use crate::report::Failure;
 
 /// Creates a client from the flags and environment, rereading the token file.
-pub(super) type Connect<'c> = &'c dyn Fn() -> Result<Client, Failure>;
+pub(super) type ClientFactory<'c> = &'c dyn Fn() -> Result<Client, Failure>;
 
 pub(super) struct AgentClient<'c> {
-    connect: Connect<'c>,
+    connect: ClientFactory<'c>,
     client: Client,
 }
 
 impl<'c> AgentClient<'c> {
-    pub(super) fn new(connect: Connect<'c>) -> Result<Self, Failure> {
+    pub(super) fn new(connect: ClientFactory<'c>) -> Result<Self, Failure> {
         Ok(Self { connect, client: connect()? })
     }
 

@@ -6,62 +6,62 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::{Mutex, mpsc, oneshot};
 
-use super::access::Access;
+use super::access::TokenStatus;
 use super::agent_client::{AgentClient, is_rejection};
 use crate::client::ClientError;
 
 /// Capacity of the queue of pending authorization requests.
-const QUEUE: usize = 64;
+const QUEUE_CAPACITY: usize = 64;
 
 /// A downstream's SPIFFE ID, and the channel for the decision.
 #[derive(Debug)]
-pub(super) struct Question {
+pub(super) struct AuthorizeRequest {
     uri: String,
-    answer: oneshot::Sender<Option<Decision>>,
+    reply: oneshot::Sender<Option<Decision>>,
 }
 
 /// An [`Authority`] that forwards requests to the authorization workers.
 #[derive(Debug)]
-pub(super) struct Agent(mpsc::Sender<Question>);
+pub(super) struct AgentAuthority(mpsc::Sender<AuthorizeRequest>);
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Verdict {
+struct AuthorizeResponse {
     authorized: bool,
     reason: String,
 }
 
-impl Agent {
+impl AgentAuthority {
     /// Returns the authority and the request queue to pass to [`answer`].
-    pub(super) fn new() -> (Self, Mutex<mpsc::Receiver<Question>>) {
-        let (sender, receiver) = mpsc::channel(QUEUE);
+    pub(super) fn new() -> (Self, Mutex<mpsc::Receiver<AuthorizeRequest>>) {
+        let (sender, receiver) = mpsc::channel(QUEUE_CAPACITY);
         (Self(sender), Mutex::new(receiver))
     }
 }
 
-impl Authority for Agent {
-    async fn ask(&self, uri: &str) -> Option<Decision> {
-        let (answer, decision) = oneshot::channel();
-        self.0.send(Question { uri: uri.to_owned(), answer }).await.ok()?;
+impl Authority for AgentAuthority {
+    async fn authorize(&self, uri: &str) -> Option<Decision> {
+        let (reply, decision) = oneshot::channel();
+        self.0.send(AuthorizeRequest { uri: uri.to_owned(), reply }).await.ok()?;
         decision.await.ok()?
     }
 }
 
 /// Serves authorization requests sequentially until the queue closes. Several workers share the
 /// queue, each with its own connection.
-pub(super) async fn answer(
+pub(super) async fn serve_requests(
     mut client: AgentClient<'_>,
-    questions: &Mutex<mpsc::Receiver<Question>>,
+    requests: &Mutex<mpsc::Receiver<AuthorizeRequest>>,
     plan: &Plan,
-    access: &Access,
+    access: &TokenStatus,
 ) {
-    while let Some(Question { uri, answer }) = next(questions).await {
+    while let Some(AuthorizeRequest { uri, reply }) = next(requests).await {
         let body = json!({
             "Target": plan.service, "ClientCertURI": uri, "ClientCertSerial": "",
             "Namespace": plan.tenancy.namespace, "Partition": plan.tenancy.partition,
         });
         let decision = match ask(&mut client, &body).await {
-            Ok(Verdict { authorized, reason }) => {
+            Ok(AuthorizeResponse { authorized, reason }) => {
                 Some(Decision { allowed: authorized, reason, rule: None })
             }
             Err(error) if is_rejection(&error) => {
@@ -78,14 +78,14 @@ pub(super) async fn answer(
             }
         };
         // The requester may have given up.
-        let _ = answer.send(decision);
+        let _ = reply.send(decision);
     }
 }
 
-async fn next(questions: &Mutex<mpsc::Receiver<Question>>) -> Option<Question> {
-    questions.lock().await.recv().await
+async fn next(requests: &Mutex<mpsc::Receiver<AuthorizeRequest>>) -> Option<AuthorizeRequest> {
+    requests.lock().await.recv().await
 }
 
-async fn ask(client: &mut AgentClient<'_>, body: &Value) -> Result<Verdict, ClientError> {
+async fn ask(client: &mut AgentClient<'_>, body: &Value) -> Result<AuthorizeResponse, ClientError> {
     client.send(|client| client.post("/v1/agent/connect/authorize").json(body)).await?.json()
 }

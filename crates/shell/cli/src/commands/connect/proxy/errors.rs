@@ -9,7 +9,7 @@ pub(super) struct LastError(Option<String>);
 
 impl LastError {
     /// Records an error and returns the line to log, unless it repeats the previous one.
-    pub(super) fn changed_to(&mut self, error: &ClientError) -> Option<String> {
+    pub(super) fn record(&mut self, error: &ClientError) -> Option<String> {
         // Ignore the URL, which changes with a blocking query's index.
         let cause = match error {
             ClientError::Transport { reason, .. } => reason.clone(),
@@ -65,7 +65,7 @@ mod tests {
             (status(403, "ACL not found"), None),
             (status(403, "token lacks permission 'service:write'"), Some("grant that permission")),
         ] {
-            match (last.changed_to(&error), remedy) {
+            match (last.record(&error), remedy) {
                 (Some(line), Some(remedy)) => {
                     assert!(
                         line.starts_with(&error.to_string()) && line.contains(remedy),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mesh::{Application, Listen, Sidecar, Wanted};
+use mesh::{Application, Listen, Sidecar, UpstreamSpec};
 use model::Tenancy;
 
 const APPLICATION_TIMEOUT: Duration = Duration::from_secs(1);
@@ -10,12 +10,12 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Parsed proxy flags.
 #[derive(Debug)]
-pub(super) struct Described {
+pub(super) struct FlagConfig {
     pub(super) service: String,
     pub(super) tenancy: Tenancy,
     pub(super) listen: Option<Listen>,
     pub(super) application: Option<Listen>,
-    pub(super) upstreams: Vec<Wanted>,
+    pub(super) upstreams: Vec<UpstreamSpec>,
 }
 
 /// An invalid address or upstream flag.
@@ -27,7 +27,7 @@ pub(super) enum AddressError {
     Upstream(String),
 }
 
-impl Described {
+impl FlagConfig {
     pub(super) fn sidecar(self) -> Sidecar {
         // Without a listener there are no inbound connections, so the address is unused.
         let application =
@@ -45,41 +45,46 @@ impl Described {
 }
 
 /// Parses `host:port`, `:port` or `port`, with `host` as the default host.
-pub(super) fn address(typed: &str, host: &str) -> Result<Listen, AddressError> {
-    let wrong = || AddressError::Address(typed.to_owned());
-    let (before, port) = typed.rsplit_once(':').unwrap_or(("", typed));
-    let port = port.parse().ok().filter(|port| *port != 0).ok_or_else(wrong)?;
-    let named = match before.strip_prefix('[').map(|rest| rest.strip_suffix(']')) {
-        Some(inner) => inner.ok_or_else(wrong)?,
-        None if before.contains(':') => return Err(wrong()),
-        None => before,
+pub(super) fn address(input: &str, host: &str) -> Result<Listen, AddressError> {
+    let invalid = || AddressError::Address(input.to_owned());
+    let (host_part, port) = input.rsplit_once(':').unwrap_or(("", input));
+    let port = port.parse().ok().filter(|port| *port != 0).ok_or_else(invalid)?;
+    let parsed_host = match host_part.strip_prefix('[').map(|rest| rest.strip_suffix(']')) {
+        Some(inner) => inner.ok_or_else(invalid)?,
+        None if host_part.contains(':') => return Err(invalid()),
+        None => host_part,
     };
-    Ok(Listen { address: if named.is_empty() { host } else { named }.into(), port })
+    Ok(Listen { address: if parsed_host.is_empty() { host } else { parsed_host }.into(), port })
 }
 
 /// Like [`address`], but returns `None` for an empty flag.
-pub(super) fn optional(typed: &str, host: &str) -> Result<Option<Listen>, AddressError> {
-    if typed.is_empty() { Ok(None) } else { address(typed, host).map(Some) }
+pub(super) fn optional_address(input: &str, host: &str) -> Result<Option<Listen>, AddressError> {
+    if input.is_empty() { Ok(None) } else { address(input, host).map(Some) }
 }
 
 /// Parses `SERVICE:port` or `SERVICE:host:port`, optionally prefixed with `peer:NAME/`.
 /// `NAME.query` is a prepared query, and `NAME.service` is the same as `NAME`.
-pub(super) fn upstream(typed: &str, home: &Tenancy) -> Result<Wanted, AddressError> {
-    let wrong = || AddressError::Upstream(typed.to_owned());
-    let (peer, rest) = match typed.strip_prefix("peer:") {
-        Some(rest) if rest.contains('/') => rest.split_once('/').ok_or_else(wrong)?,
-        _ => ("", typed),
+pub(super) fn upstream(input: &str, tenancy: &Tenancy) -> Result<UpstreamSpec, AddressError> {
+    let invalid = || AddressError::Upstream(input.to_owned());
+    let (peer, rest) = match input.strip_prefix("peer:") {
+        Some(rest) if rest.contains('/') => rest.split_once('/').ok_or_else(invalid)?,
+        _ => ("", input),
     };
-    let (name, at) = rest.split_once(':').ok_or_else(wrong)?;
+    let (name, addr) = rest.split_once(':').ok_or_else(invalid)?;
     let (name, is_query) = match name.strip_suffix(".query").filter(|_| peer.is_empty()) {
         Some(query) => (query, true),
         None => (name.strip_suffix(".service").unwrap_or(name), false),
     };
-    if name.is_empty() || (peer.is_empty() && typed.contains('/')) {
-        return Err(wrong());
+    if name.is_empty() || (peer.is_empty() && input.contains('/')) {
+        return Err(invalid());
     }
-    let listen = address(at, "127.0.0.1")?;
-    Ok(Wanted { peer: peer.into(), tenancy: home.clone(), is_query, ..Wanted::plain(name, listen) })
+    let listen = address(addr, "127.0.0.1")?;
+    Ok(UpstreamSpec {
+        peer: peer.into(),
+        tenancy: tenancy.clone(),
+        is_query,
+        ..UpstreamSpec::plain(name, listen)
+    })
 }
 
 #[cfg(test)]
@@ -88,33 +93,35 @@ mod tests {
 
     #[test]
     fn address_host_is_optional() {
-        let text = |typed| address(typed, "0.0.0.0").map(|at| at.to_string());
+        let text = |input| address(input, "0.0.0.0").map(|addr| addr.to_string());
         assert_eq!(text(":20000").as_deref(), Ok("0.0.0.0:20000"));
         assert_eq!(text("20000").as_deref(), Ok("0.0.0.0:20000"));
         assert_eq!(text("[::1]:7").as_deref(), Ok("[::1]:7"));
-        for wrong in ["", "x", "a:0", "::1:7", "[::1:7", "1.2.3.4:"] {
-            assert!(text(wrong).is_err(), "{wrong}");
+        for invalid in ["", "x", "a:0", "::1:7", "[::1:7", "1.2.3.4:"] {
+            assert!(text(invalid).is_err(), "{invalid}");
         }
     }
 
     #[test]
     fn parses_local_and_peer_upstreams() {
-        let text = |typed| {
-            let wanted = upstream(typed, &Tenancy::default())?;
-            Ok::<_, AddressError>(format!("{wanted} on {}", wanted.listen))
+        let text = |input| {
+            let parsed = upstream(input, &Tenancy::default())?;
+            Ok::<_, AddressError>(format!("{parsed} on {}", parsed.listen))
         };
         assert_eq!(text("db:9191").as_deref(), Ok("db on 127.0.0.1:9191"));
         assert_eq!(text("db:0.0.0.0:9191").as_deref(), Ok("db on 0.0.0.0:9191"));
         assert_eq!(text("peer:east/db:9191").as_deref(), Ok("db at peer east on 127.0.0.1:9191"));
         assert_eq!(text("peer:9191").as_deref(), Ok("peer on 127.0.0.1:9191"));
-        for wrong in ["db", ":9191", "db:x", "peer:/db:1", "a/db:9191"] {
-            assert!(text(wrong).is_err(), "{wrong}");
+        for invalid in ["db", ":9191", "db:x", "peer:/db:1", "a/db:9191"] {
+            assert!(text(invalid).is_err(), "{invalid}");
         }
     }
 
     #[test]
     fn suffix_selects_upstream_type() {
-        let read = |typed| upstream(typed, &Tenancy::default()).map(|one| (one.name, one.is_query));
+        let read = |input| {
+            upstream(input, &Tenancy::default()).map(|parsed| (parsed.name, parsed.is_query))
+        };
         assert_eq!(read("best-db.query:1"), Ok(("best-db".into(), true)));
         assert_eq!(read("db.service:1"), Ok(("db".into(), false)));
         assert!(read(".query:1").is_err());

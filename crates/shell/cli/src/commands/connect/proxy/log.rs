@@ -7,11 +7,11 @@ use log_lines::Output;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::{Layer, layer::SubscriberExt, util::SubscriberInitExt};
 
-use crate::report::{Doing, Failure};
+use crate::report::{Failure, ResultExt};
 
 /// Installs the global log subscriber.
 pub(super) fn start(level: &str, json: bool) -> Result<(), Failure> {
-    let level = match level.parse().doing("Invalid -log-level")? {
+    let level = match level.parse().context("Invalid -log-level")? {
         LogLevel::Trace => LevelFilter::TRACE,
         LogLevel::Debug => LevelFilter::DEBUG,
         LogLevel::Info => LevelFilter::INFO,
@@ -22,5 +22,5 @@ pub(super) fn start(level: &str, json: bool) -> Result<(), Failure> {
     tracing_subscriber::registry()
         .with(output.with_filter(level))
         .try_init()
-        .doing("Error starting the log")
+        .context("Error starting the log")
 }

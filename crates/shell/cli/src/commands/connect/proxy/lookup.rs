@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 
 use crate::client::Client;
-use crate::report::{Doing, Failure};
+use crate::report::{Failure, ResultExt};
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -26,21 +26,21 @@ struct Proxy {
 }
 
 /// Returns the ID of the instance's sidecar. Fails unless there is exactly one.
-pub(super) async fn sidecar_of(client: &Client, instance: &str) -> Result<String, Failure> {
-    let doing = format!("Failed looking up sidecar proxy info for {instance}");
+pub(super) async fn find_sidecar(client: &Client, instance: &str) -> Result<String, Failure> {
+    let context = format!("Failed looking up sidecar proxy info for {instance}");
     let services: BTreeMap<String, Service> =
-        client.get("/v1/agent/services").fetch().await.doing(&doing)?;
-    let stands_beside = |service: &Service| {
-        let beside = service.proxy.as_ref().map(|proxy| &*proxy.instance).unwrap_or_default();
-        service.kind == "connect-proxy" && beside.eq_ignore_ascii_case(instance)
+        client.get("/v1/agent/services").fetch().await.context(&context)?;
+    let is_sidecar = |service: &Service| {
+        let destination = service.proxy.as_ref().map(|proxy| &*proxy.instance).unwrap_or_default();
+        service.kind == "connect-proxy" && destination.eq_ignore_ascii_case(instance)
     };
-    let found: Vec<String> =
-        services.into_values().filter(stands_beside).map(|service| service.id).collect();
-    match found.as_slice() {
-        [one] => Ok(one.clone()),
-        [] => Err(Failure::new(format!("{doing}: No sidecar proxy registered for {instance}"))),
+    let ids: Vec<String> =
+        services.into_values().filter(is_sidecar).map(|service| service.id).collect();
+    match ids.as_slice() {
+        [id] => Ok(id.clone()),
+        [] => Err(Failure::new(format!("{context}: No sidecar proxy registered for {instance}"))),
         several => Err(Failure::new(format!(
-            "{doing}: More than one sidecar proxy registered for {instance}.\n    \
+            "{context}: More than one sidecar proxy registered for {instance}.\n    \
              Start proxy with -proxy-id and one of the following IDs: {}",
             several.join(", ")
         ))),

@@ -9,12 +9,12 @@ use http_body_util::Full;
 use hyper::{server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use mesh::Listen;
-use profiles::{Form, Profile};
+use profiles::{Profile, StackFormat};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use crate::report::{Doing, Failure};
+use crate::report::{Failure, ResultExt};
 
 /// Maximum number of concurrent connections; others wait in the backlog.
 const MAX_CONNECTIONS: usize = 8;
@@ -33,34 +33,34 @@ const INDEX: &str = "\
 ";
 
 /// Serves profiles on the address, if one is given. Returns only if binding fails.
-pub(super) async fn serve(at: Option<&Listen>) -> Result<(), Failure> {
-    let Some(at) = at else { return std::future::pending().await };
-    let listener = TcpListener::bind((&*at.address, at.port)).await;
-    let listener = listener.doing(&format!("Error listening on -pprof-addr {at}"))?;
-    tracing::info!("serving profiles on http://{at}/debug/pprof/");
+pub(super) async fn serve(addr: Option<&Listen>) -> Result<(), Failure> {
+    let Some(addr) = addr else { return std::future::pending().await };
+    let listener = TcpListener::bind((&*addr.address, addr.port)).await;
+    let listener = listener.context(&format!("Error listening on -pprof-addr {addr}"))?;
+    tracing::info!("serving profiles on http://{addr}/debug/pprof/");
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {
             Some(_) = connections.join_next() => {}
             accepted = listener.accept(), if connections.len() < MAX_CONNECTIONS => match accepted {
-                Ok((stream, _)) => drop(connections.spawn(connection(stream))),
+                Ok((stream, _)) => drop(connections.spawn(serve_connection(stream))),
                 Err(_) => sleep(ACCEPT_PAUSE).await,
             },
         }
     }
 }
 
-async fn connection(stream: TcpStream) {
+async fn serve_connection(stream: TcpStream) {
     let service = service_fn(|request: http::Request<hyper::body::Incoming>| {
         let uri = request.uri().clone();
         async move {
-            let (status, kind, body) = match profile(&uri).await {
-                Ok((kind, body)) => (StatusCode::OK, kind, body),
+            let (status, content_type, body) = match profile(&uri).await {
+                Ok((content_type, body)) => (StatusCode::OK, content_type, body),
                 Err((status, text)) => (status, TEXT, text.into_bytes()),
             };
             let mut response = Response::new(Full::new(Bytes::from(body)));
             *response.status_mut() = status;
-            response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));
+            response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
             Ok::<_, Infallible>(response)
         }
     });
@@ -80,7 +80,7 @@ async fn profile(uri: &Uri) -> Result<(&'static str, Vec<u8>), (StatusCode, Stri
             .find(|(key, _)| *key == name)
             .map(|(_, value)| value)
     };
-    let (kind, body) = match uri.path().strip_prefix("/debug/pprof") {
+    let (content_type, body) = match uri.path().strip_prefix("/debug/pprof") {
         Some("" | "/") => (TEXT, Ok(INDEX.into())),
         Some("/profile") => {
             let seconds =
@@ -92,18 +92,18 @@ async fn profile(uri: &Uri) -> Result<(&'static str, Vec<u8>), (StatusCode, Stri
             (BINARY, profile.await.map_err(|error| error.to_string()))
         }
         Some("/goroutine" | "/threadcreate") => {
-            let (kind, form) = match parameter("debug") {
-                None | Some("" | "0") => (BINARY, Form::Packed),
-                Some(_) => (TEXT, Form::Text),
+            let (content_type, form) = match parameter("debug") {
+                None | Some("" | "0") => (BINARY, StackFormat::Pprof),
+                Some(_) => (TEXT, StackFormat::Text),
             };
-            (kind, profiles::stacks("", form).await.map_err(|error| error.to_string()))
+            (content_type, profiles::stacks("", form).await.map_err(|error| error.to_string()))
         }
         Some("/heap" | "/allocs") => (BINARY, heap()),
         _ => {
             return Err((StatusCode::NOT_FOUND, format!("Unknown profile; these exist:\n{INDEX}")));
         }
     };
-    Ok((kind, body.map_err(|text| (StatusCode::INTERNAL_SERVER_ERROR, text))?))
+    Ok((content_type, body.map_err(|text| (StatusCode::INTERNAL_SERVER_ERROR, text))?))
 }
 
 fn heap() -> Result<Vec<u8>, String> {
@@ -111,5 +111,5 @@ fn heap() -> Result<Vec<u8>, String> {
     for (stack, bytes) in profiles::resident().map_err(|error| error.to_string())? {
         profile.add(&stack, vec![i64::try_from(bytes).unwrap_or(i64::MAX)], None);
     }
-    profile.packed().map_err(|error| error.to_string())
+    profile.encode().map_err(|error| error.to_string())
 }

@@ -12,7 +12,7 @@ use super::errors::LastError;
 use crate::client::{Client, ClientError};
 
 /// Interval between TTL check updates. The TTL is three intervals.
-const BEAT: Duration = Duration::from_secs(10);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The proxy's service registration.
 #[derive(Debug)]
@@ -31,7 +31,7 @@ impl Registration {
             "Proxy": {"DestinationServiceName": service},
             "Check": {
                 "CheckID": check_id(&id), "Name": "Connect Proxy Alive",
-                "TTL": format!("{}s", BEAT.as_secs() * 3),
+                "TTL": format!("{}s", HEARTBEAT_INTERVAL.as_secs() * 3),
             },
         });
         Self { id, body }
@@ -39,34 +39,34 @@ impl Registration {
 
     /// Registers the proxy, re-registers it if the agent loses it, and updates its TTL check, which
     /// is critical while `suspended` is true. Never returns.
-    pub(super) async fn keep(
+    pub(super) async fn maintain(
         &self,
         mut client: AgentClient<'_>,
         mut suspended: watch::Receiver<bool>,
     ) {
-        let (mut is_known, mut last_error) = (false, LastError::default());
+        let (mut is_registered, mut last_error) = (false, LastError::default());
         loop {
             let is_suspended = *suspended.borrow_and_update();
-            let done = match is_known {
-                true => self.beat(&mut client, is_suspended).await,
+            let result = match is_registered {
+                true => self.heartbeat(&mut client, is_suspended).await,
                 false => self.register(&mut client, is_suspended).await,
             };
-            match &done {
+            match &result {
                 Ok(()) => last_error = LastError::default(),
                 Err(error) => {
-                    if let Some(line) = last_error.changed_to(error) {
+                    if let Some(line) = last_error.record(error) {
                         tracing::warn!("the proxy is not registered, trying again: {line}");
                     }
                 }
             }
-            is_known = done.is_ok();
+            is_registered = result.is_ok();
             // The sender outlives this loop.
-            let _ = timeout(BEAT, suspended.changed()).await;
+            let _ = timeout(HEARTBEAT_INTERVAL, suspended.changed()).await;
         }
     }
 
     /// Deregisters the proxy.
-    pub(super) async fn end(&self, client: &Client) {
+    pub(super) async fn deregister(&self, client: &Client) {
         let path = format!("/v1/agent/service/deregister/{}", self.id);
         if let Err(error) = client.put(&path).send_ok().await {
             tracing::warn!("failed to deregister the proxy {:?}: {error}", self.id);
@@ -83,16 +83,16 @@ impl Registration {
         client.send(|client| client.put("/v1/agent/service/register").json(&body)).await.map(drop)
     }
 
-    async fn beat(
+    async fn heartbeat(
         &self,
         client: &mut AgentClient<'_>,
         is_suspended: bool,
     ) -> Result<(), ClientError> {
-        let (verb, note) = match is_suspended {
+        let (action, note) = match is_suspended {
             true => ("fail", "The agent rejects the proxy's token; see the proxy's log"),
             false => ("pass", ""),
         };
-        let path = format!("/v1/agent/check/{verb}/{}", check_id(&self.id));
+        let path = format!("/v1/agent/check/{action}/{}", check_id(&self.id));
         client.send(|client| client.put(&path).query_opt("note", note)).await.map(drop)
     }
 }

@@ -11,20 +11,20 @@ use serde::Deserialize;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::access::Access;
-use super::agent_client::{AgentClient, Connect};
-use super::authorizer::{Agent, answer};
-use super::watch::{Followed, Rejected};
+use super::access::TokenStatus;
+use super::agent_client::{AgentClient, ClientFactory};
+use super::authorizer::{AgentAuthority, serve_requests};
+use super::watch::{AgentWatch, TokenRejected};
 use crate::report::Failure;
 use crate::system::interrupt::Interrupt;
 
 /// Source of the proxy's configuration.
 #[derive(Debug)]
-pub(super) enum Whose {
+pub(super) enum ProxySource {
     /// The service registration with this ID.
     Registered(String),
     /// Command-line flags.
-    Described(Sidecar),
+    Flags(Sidecar),
 }
 
 #[derive(Deserialize)]
@@ -37,15 +37,15 @@ struct Leaf {
 
 /// Runs until interrupted, then drains open connections. `connect` creates agent clients.
 pub(super) async fn run(
-    connect: Connect<'_>,
-    whose: &Whose,
-    access: &Access,
+    connect: ClientFactory<'_>,
+    source: &ProxySource,
+    access: &TokenStatus,
     interrupt: &mut Interrupt,
 ) -> Result<(), Failure> {
     let client = || AgentClient::new(connect);
-    let mut plans = plans(client()?, whose);
+    let mut plan_watch = plan_watch(client()?, source);
     let mut plan: Plan = tokio::select! {
-        plan = next_plan(&mut plans, access) => plan,
+        plan = next_plan(&mut plan_watch, access) => plan,
         () = interrupt.wait() => return Ok(()),
     };
     // One iteration per destination service: the registration may be changed to a different one.
@@ -54,24 +54,25 @@ pub(super) async fn run(
         tracing::info!("running as the proxy for {}", plan.service);
         log_warnings(&plan, &[]);
         access.resume();
-        let mut leaves = leaves(client()?, &plan);
+        let mut leaf_watch = leaf_watch(client()?, &plan);
         let identity = tokio::select! {
-            identity = identity(&mut leaves) => identity,
+            identity = identity(&mut leaf_watch) => identity,
             () = interrupt.wait() => return Ok(()),
         };
         let (settings, receiver) =
             watch::channel(Settings { plan: Arc::new(plan.clone()), identity });
-        let (agent, questions) = Agent::new();
-        let askers = [client()?, client()?, client()?, client()?];
-        let [a, b, c, d] = askers.map(|asker| answer(asker, &questions, &plan, access));
+        let (agent, requests) = AgentAuthority::new();
+        let worker_clients = [client()?, client()?, client()?, client()?];
+        let [a, b, c, d] = worker_clients
+            .map(|worker_client| serve_requests(worker_client, &requests, &plan, access));
         let stop = CancellationToken::new();
         let proxy = proxy::Proxy::new(receiver, agent).suspended_while(access.subscribe());
         let mut running = Box::pin(proxy.run(stop.clone()));
         let next = tokio::select! {
             () = &mut running => None,
             () = interrupt.wait() => None,
-            next = follow_plan(&mut plans, &settings, &service, access) => Some(next),
-            () = follow_leaf(&mut leaves, &settings) => None,
+            next = follow_plan(&mut plan_watch, &settings, &service, access) => Some(next),
+            () = follow_leaf(&mut leaf_watch, &settings) => None,
             _ = async { tokio::join!(a, b, c, d) } => None,
         };
         tracing::info!("stopped accepting connections; draining the open ones");
@@ -88,26 +89,26 @@ pub(super) async fn run(
     }
 }
 
-fn plans<'c>(client: AgentClient<'c>, whose: &Whose) -> Followed<'c> {
-    let (path, body) = match whose {
-        Whose::Registered(id) => (format!("/v1/agent/connect/plan/{id}"), None),
-        Whose::Described(sidecar) => {
+fn plan_watch<'c>(client: AgentClient<'c>, source: &ProxySource) -> AgentWatch<'c> {
+    let (path, body) = match source {
+        ProxySource::Registered(id) => (format!("/v1/agent/connect/plan/{id}"), None),
+        ProxySource::Flags(sidecar) => {
             ("/v1/agent/connect/plan".to_owned(), serde_json::to_value(sidecar).ok())
         }
     };
-    Followed::new(client, "the proxy's plan", path, body)
+    AgentWatch::new(client, "the proxy's plan", path, body)
 }
 
-fn leaves<'c>(client: AgentClient<'c>, plan: &Plan) -> Followed<'c> {
+fn leaf_watch<'c>(client: AgentClient<'c>, plan: &Plan) -> AgentWatch<'c> {
     let path = format!("/v1/agent/connect/ca/leaf/{}", plan.service);
-    Followed::new(client, "the service's certificate", path, None)
+    AgentWatch::new(client, "the service's certificate", path, None)
         .in_namespace(&plan.tenancy.namespace)
 }
 
-async fn identity(leaves: &mut Followed<'_>) -> ServiceIdentity {
+async fn identity(leaf_watch: &mut AgentWatch<'_>) -> ServiceIdentity {
     loop {
         // The plan requires the same permission, and its rejection suspends the proxy.
-        let Ok(Leaf { chain, key }) = leaves.next().await else { continue };
+        let Ok(Leaf { chain, key }) = leaf_watch.next().await else { continue };
         match ServiceIdentity::new(&chain, &key) {
             Ok(identity) => return identity,
             Err(error) => tracing::error!("the service's certificate cannot be used: {error}"),
@@ -116,9 +117,9 @@ async fn identity(leaves: &mut Followed<'_>) -> ServiceIdentity {
 }
 
 /// Publishes each new leaf certificate. Never returns.
-async fn follow_leaf(leaves: &mut Followed<'_>, settings: &watch::Sender<Settings>) {
+async fn follow_leaf(leaf_watch: &mut AgentWatch<'_>, settings: &watch::Sender<Settings>) {
     loop {
-        let identity = identity(leaves).await;
+        let identity = identity(leaf_watch).await;
         if settings.borrow().identity != identity {
             settings.send_modify(|settings| settings.identity = identity);
             tracing::info!("loaded a new leaf certificate");
@@ -128,13 +129,13 @@ async fn follow_leaf(leaves: &mut Followed<'_>, settings: &watch::Sender<Setting
 
 /// Publishes each new plan. Returns the first one that is for a different service.
 async fn follow_plan(
-    plans: &mut Followed<'_>,
+    plan_watch: &mut AgentWatch<'_>,
     settings: &watch::Sender<Settings>,
     service: &(model::Str, model::Tenancy),
-    access: &Access,
+    access: &TokenStatus,
 ) -> Plan {
     loop {
-        let plan = next_plan(plans, access).await;
+        let plan = next_plan(plan_watch, access).await;
         if (&plan.service, &plan.tenancy) != (&service.0, &service.1) {
             return plan;
         }
@@ -154,16 +155,16 @@ async fn follow_plan(
 }
 
 /// Waits for the next plan, suspending the proxy if the agent rejects its token meanwhile.
-async fn next_plan(plans: &mut Followed<'_>, access: &Access) -> Plan {
+async fn next_plan(plan_watch: &mut AgentWatch<'_>, access: &TokenStatus) -> Plan {
     loop {
         tokio::select! {
             // Poll `recheck` first: a plan requested before a rejection must not lift the
             // suspension.
             biased;
-            () = access.recheck.notified() => plans.restart(),
-            plan = plans.next() => match plan {
+            () = access.recheck.notified() => plan_watch.reset_index(),
+            plan = plan_watch.next() => match plan {
                 Ok(plan) => return plan,
-                Err(Rejected) => access.suspend(),
+                Err(TokenRejected) => access.suspend(),
             },
         }
     }

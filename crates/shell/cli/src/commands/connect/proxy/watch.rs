@@ -14,21 +14,21 @@ use super::errors::LastError;
 use crate::client::{ClientError, Response};
 
 /// The `wait` time of each blocking query.
-const WAIT: Duration = Duration::from_secs(60);
+const BLOCKING_WAIT: Duration = Duration::from_secs(60);
 /// Time after which an unresponsive agent is considered unreachable.
-const PATIENCE: Duration = Duration::from_secs(90);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(90);
 /// Delay after the first failure; it doubles with each further one.
-const PAUSE: Duration = Duration::from_millis(250);
-const LONGEST_PAUSE: Duration = Duration::from_secs(10);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(250);
+const MAX_BACKOFF: Duration = Duration::from_secs(10);
 
 /// The agent has rejected the token.
 #[derive(Debug)]
-pub(super) struct Rejected;
+pub(super) struct TokenRejected;
 
 /// State of a watch on one endpoint.
-pub(super) struct Followed<'c> {
+pub(super) struct AgentWatch<'c> {
     client: AgentClient<'c>,
-    what: &'static str,
+    resource: &'static str,
     path: String,
     /// If set, each read is a `POST` with this body.
     body: Option<Value>,
@@ -41,16 +41,16 @@ pub(super) struct Followed<'c> {
     last_error: LastError,
 }
 
-impl<'c> Followed<'c> {
-    /// Creates a watch. `what` names the resource in log lines.
+impl<'c> AgentWatch<'c> {
+    /// Creates a watch. `resource` names the resource in log lines.
     pub(super) fn new(
         client: AgentClient<'c>,
-        what: &'static str,
+        resource: &'static str,
         path: String,
         body: Option<Value>,
     ) -> Self {
         let (namespace, last_error) = Default::default();
-        Self { client, what, path, body, namespace, index: 0, failures: 0, last_error }
+        Self { client, resource, path, body, namespace, index: 0, failures: 0, last_error }
     }
 
     /// Sets the namespace to query.
@@ -59,35 +59,36 @@ impl<'c> Followed<'c> {
     }
 
     /// Makes the next read return without waiting for a change.
-    pub(super) const fn restart(&mut self) {
+    pub(super) const fn reset_index(&mut self) {
         self.index = 0;
     }
 
     /// Returns the current value at first, then the value after each change or wait timeout.
     /// Retries on any error except a token rejection, which the caller must handle before calling
     /// again.
-    pub(super) async fn next<T: DeserializeOwned>(&mut self) -> Result<T, Rejected> {
+    pub(super) async fn next<T: DeserializeOwned>(&mut self) -> Result<T, TokenRejected> {
         loop {
             self.back_off().await;
             let response = self.read().await;
-            let error = match response.and_then(|one| Ok((one.index(), one.json()?))) {
+            let error = match response.and_then(|response| Ok((response.index(), response.json()?)))
+            {
                 Ok((index, value)) => {
                     (self.index, self.failures) = (index.unwrap_or_default(), 0);
                     if self.last_error.clear() {
-                        tracing::info!("reading {} from the agent works again", self.what);
+                        tracing::info!("reading {} from the agent works again", self.resource);
                     }
                     return Ok(value);
                 }
                 Err(error) => error,
             };
-            if let Some(line) = self.last_error.changed_to(&error) {
-                tracing::warn!("cannot read {}, retrying: {line}", self.what);
+            if let Some(line) = self.last_error.record(&error) {
+                tracing::warn!("cannot read {}, retrying: {line}", self.resource);
             }
             // Indexes may reset if the agent restarted.
-            self.restart();
+            self.reset_index();
             self.failures = self.failures.saturating_add(1);
             if is_rejection(&error) {
-                return Err(Rejected);
+                return Err(TokenRejected);
             }
         }
     }
@@ -101,22 +102,22 @@ impl<'c> Followed<'c> {
                 None => client.get(path),
                 Some(body) => client.post(path).json(body),
             };
-            let request = request.instead("ns", namespace);
+            let request = request.override_query("ns", namespace);
             match index.take() {
                 0 => request,
                 index => request
                     .query("index", index.to_string())
-                    .query("wait", format!("{}s", WAIT.as_secs())),
+                    .query("wait", format!("{}s", BLOCKING_WAIT.as_secs())),
             }
         });
-        let away = |_| ClientError::Decode(format!("no response within {PATIENCE:?}"));
-        timeout(PATIENCE, response).await.map_err(away)?
+        let timed_out = |_| ClientError::Decode(format!("no response within {REQUEST_TIMEOUT:?}"));
+        timeout(REQUEST_TIMEOUT, response).await.map_err(timed_out)?
     }
 
     async fn back_off(&self) {
         let Some(doublings) = self.failures.checked_sub(1) else { return };
-        let pause = PAUSE.saturating_mul(1 << doublings.min(10)).min(LONGEST_PAUSE);
+        let delay = INITIAL_BACKOFF.saturating_mul(1 << doublings.min(10)).min(MAX_BACKOFF);
         // Add jitter so that the proxies on one host do not retry in lockstep.
-        sleep(pause.mul_f64(0.5 + rand::random::<f64>() / 2.0)).await;
+        sleep(delay.mul_f64(0.5 + rand::random::<f64>() / 2.0)).await;
     }
 }

@@ -8,14 +8,14 @@ use serde_json::Error;
 
 /// Returns the serialized names of all fields of `row`.
 pub(super) fn json_names(row: &impl Serialize) -> Vec<&'static str> {
-    row.serialize(Names).expect("the row is a struct")
+    row.serialize(NameSerializer).expect("the row is a struct")
 }
 
-struct Names;
+struct NameSerializer;
 
-struct Found(Vec<&'static str>);
+struct NameCollector(Vec<&'static str>);
 
-impl SerializeStruct for Found {
+impl SerializeStruct for NameCollector {
     type Ok = Vec<&'static str>;
     type Error = Error;
 
@@ -38,33 +38,33 @@ impl SerializeStruct for Found {
     }
 }
 
-fn no_struct<T>() -> Result<T, Error> {
+fn not_a_struct<T>() -> Result<T, Error> {
     Err(Error::custom("not a struct"))
 }
 
 /// Implements serializer methods that fail for non-struct types.
 macro_rules! refuse {
     ($($method:ident($($argument:ty),*) -> $ok:ty;)*) => {
-        $(fn $method(self $(, _: $argument)*) -> Result<$ok, Error> { no_struct() })*
+        $(fn $method(self $(, _: $argument)*) -> Result<$ok, Error> { not_a_struct() })*
     };
 }
 
 type JsonNames = Vec<&'static str>;
-type No = Impossible<JsonNames, Error>;
+type Unsupported = Impossible<JsonNames, Error>;
 
-impl Serializer for Names {
+impl Serializer for NameSerializer {
     type Ok = JsonNames;
     type Error = Error;
-    type SerializeSeq = No;
-    type SerializeTuple = No;
-    type SerializeTupleStruct = No;
-    type SerializeTupleVariant = No;
-    type SerializeMap = No;
-    type SerializeStruct = Found;
-    type SerializeStructVariant = No;
+    type SerializeSeq = Unsupported;
+    type SerializeTuple = Unsupported;
+    type SerializeTupleStruct = Unsupported;
+    type SerializeTupleVariant = Unsupported;
+    type SerializeMap = Unsupported;
+    type SerializeStruct = NameCollector;
+    type SerializeStructVariant = Unsupported;
 
-    fn serialize_struct(self, _: &'static str, _: usize) -> Result<Found, Error> {
-        Ok(Found(Vec::new()))
+    fn serialize_struct(self, _: &'static str, _: usize) -> Result<NameCollector, Error> {
+        Ok(NameCollector(Vec::new()))
     }
 
     refuse! {
@@ -86,16 +86,16 @@ impl Serializer for Names {
         serialize_unit() -> JsonNames;
         serialize_unit_struct(&'static str) -> JsonNames;
         serialize_unit_variant(&'static str, u32, &'static str) -> JsonNames;
-        serialize_seq(Option<usize>) -> No;
-        serialize_tuple(usize) -> No;
-        serialize_tuple_struct(&'static str, usize) -> No;
-        serialize_tuple_variant(&'static str, u32, &'static str, usize) -> No;
-        serialize_map(Option<usize>) -> No;
-        serialize_struct_variant(&'static str, u32, &'static str, usize) -> No;
+        serialize_seq(Option<usize>) -> Unsupported;
+        serialize_tuple(usize) -> Unsupported;
+        serialize_tuple_struct(&'static str, usize) -> Unsupported;
+        serialize_tuple_variant(&'static str, u32, &'static str, usize) -> Unsupported;
+        serialize_map(Option<usize>) -> Unsupported;
+        serialize_struct_variant(&'static str, u32, &'static str, usize) -> Unsupported;
     }
 
     fn serialize_some<T: ?Sized + Serialize>(self, _: &T) -> Result<JsonNames, Error> {
-        no_struct()
+        not_a_struct()
     }
 
     fn serialize_newtype_struct<T: ?Sized + Serialize>(
@@ -103,7 +103,7 @@ impl Serializer for Names {
         _: &'static str,
         _: &T,
     ) -> Result<JsonNames, Error> {
-        no_struct()
+        not_a_struct()
     }
 
     fn serialize_newtype_variant<T: ?Sized + Serialize>(
@@ -113,6 +113,6 @@ impl Serializer for Names {
         _: &'static str,
         _: &T,
     ) -> Result<JsonNames, Error> {
-        no_struct()
+        not_a_struct()
     }
 }

@@ -9,22 +9,22 @@ use base64::engine::general_purpose::STANDARD;
 use super::*;
 
 /// Creates the method `m` with a rule that binds the service `name`.
-async fn create(guarded: &Guarded, kind: &str, config: Value, name: &str) {
+async fn create(acl: &AclCluster, kind: &str, config: Value, name: &str) {
     let method = json!({"Name": "m", "Type": kind, "MaxTokenTTL": "5m", "Config": config});
-    guarded.put("/v1/acl/auth-method", method).await;
+    acl.put("/v1/acl/auth-method", method).await;
     let rule = json!({"AuthMethod": "m", "BindType": "service", "BindName": name});
-    guarded.put("/v1/acl/binding-rule", rule).await;
+    acl.put("/v1/acl/binding-rule", rule).await;
 }
 
 /// Starts a server that sends these responses in order, then 404.
-async fn scripted(responses: Vec<String>) -> StandIn {
+async fn scripted(responses: Vec<String>) -> MockServer {
     let next = AtomicUsize::new(0);
-    StandIn::start(move |_, _| responses.get(next.fetch_add(1, Ordering::SeqCst)).cloned()).await
+    MockServer::start(move |_, _| responses.get(next.fetch_add(1, Ordering::SeqCst)).cloned()).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn retries_sts_and_accepts_only_xml() {
-    let guarded = Guarded::start().await;
+    let acl = AclCluster::start().await;
     let busy = response("503 x\r\nretry-after: 0", "");
     let expired = "<ErrorResponse><Error><Code>ExpiredToken</Code></Error></ErrorResponse>";
     let sts = scripted(vec![
@@ -42,7 +42,7 @@ async fn retries_sts_and_accepts_only_xml() {
         "STSEndpoint": sts.url,
         "MaxRetries": 1,
     });
-    create(&guarded, "aws-iam", config, "${entity_name}").await;
+    create(&acl, "aws-iam", config, "${entity_name}").await;
     let bearer = json!({
         "iam_http_request_method": "POST",
         "iam_request_url": STANDARD.encode(format!("{}/", sts.url)),
@@ -50,23 +50,23 @@ async fn retries_sts_and_accepts_only_xml() {
         "iam_request_body": STANDARD.encode("Action=GetCallerIdentity&Version=2011-06-15"),
     });
     let body = login("m", &bearer.to_string());
-    let token = guarded.call("POST", "/v1/acl/login", body.clone()).await;
+    let token = acl.call("POST", "/v1/acl/login", body.clone()).await;
     assert_eq!(token.json()["ServiceIdentities"][0]["ServiceName"], "shop");
     for reason in
         ["is not text/xml", "answered 307", "403 Forbidden (ExpiredToken)", "answered 503"]
     {
-        let refused = guarded.call("POST", "/v1/acl/login", body.clone()).await;
-        assert!(refused.status == 500 && refused.body.contains(reason), "{refused:?}");
+        let rejected = acl.call("POST", "/v1/acl/login", body.clone()).await;
+        assert!(rejected.status == 500 && rejected.body.contains(reason), "{rejected:?}");
     }
-    let requests = sts.asked.lock().unwrap().clone();
+    let requests = sts.requests.lock().unwrap().clone();
     assert_eq!(requests.len(), 7);
     assert!(!requests.concat().to_lowercase().contains("accept:"), "{requests:?}");
-    guarded.cluster.agent.shutdown().await;
+    acl.cluster.agent.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn kubernetes_login_retries_on_429_and_requires_valid_ca() {
-    let guarded = Guarded::start().await;
+    let acl = AclCluster::start().await;
     let user = json!({"username": "system:serviceaccount:shop:web", "uid": "u"});
     let api = scripted(vec![
         response("429 x\r\nretry-after: 0", ""),
@@ -74,24 +74,24 @@ async fn kubernetes_login_retries_on_429_and_requires_valid_ca() {
         "{}".to_owned(),
     ])
     .await;
-    let jwt = signed(&KeyPair::generate_for(&PKCS_ED25519).unwrap(), &json!({}));
+    let jwt = sign_jwt(&KeyPair::generate_for(&PKCS_ED25519).unwrap(), &json!({}));
     let config = |ca: &str| json!({"Host": api.url, "CACert": ca, "ServiceAccountJWT": jwt});
     for (kind, config, setting) in [
         ("kubernetes", config("nope"), "CACert"),
         ("jwt", json!({"JWKSURL": api.url, "JWKSCACert": "nope"}), "JWKSCACert"),
     ] {
         let method = json!({"Name": "m", "Type": kind, "Config": config});
-        let refused = guarded.call("PUT", "/v1/acl/auth-method", method).await;
+        let rejected = acl.call("PUT", "/v1/acl/auth-method", method).await;
         let text = format!(
             "Invalid Auth Method: error checking {setting}: it holds no valid certificate in PEM"
         );
-        assert_eq!(refused.error(), (500, &*text));
+        assert_eq!(rejected.error(), (500, &*text));
     }
     let ca = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap().cert.pem();
-    create(&guarded, "kubernetes", config(&ca), "${serviceaccount.name}").await;
-    let token = guarded.call("POST", "/v1/acl/login", login("m", &jwt)).await;
+    create(&acl, "kubernetes", config(&ca), "${serviceaccount.name}").await;
+    let token = acl.call("POST", "/v1/acl/login", login("m", &jwt)).await;
     assert_eq!(token.json()["ServiceIdentities"][0]["ServiceName"], "web", "{token:?}");
-    guarded.cluster.agent.shutdown().await;
+    acl.cluster.agent.shutdown().await;
 }
 
 fn parameter(text: &str, name: &str) -> String {
@@ -101,11 +101,11 @@ fn parameter(text: &str, name: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn oidc_login_uses_pkce_client_assertion_and_signed_userinfo() {
-    let guarded = Guarded::start().await;
+    let acl = AclCluster::start().await;
     let key = KeyPair::generate_for(&PKCS_ED25519).unwrap();
     let nonce = Arc::new(Mutex::new(None::<String>));
     let expected = nonce.clone();
-    let provider = StandIn::start(move |own, path| {
+    let provider = MockServer::start(move |base_url, path| {
         let x = URL_SAFE_NO_PAD.encode(key.public_key_raw());
         Some(match (path, expected.lock().unwrap().clone()) {
             ("/keys", _) => json!({"keys": [{"kty": "OKP", "crv": "Ed25519", "x": x}]}).to_string(),
@@ -114,19 +114,19 @@ async fn oidc_login_uses_pkce_client_assertion_and_signed_userinfo() {
             }
             ("/token", Some(nonce)) => {
                 let claims =
-                    json!({"iss": own, "sub": "1", "aud": "c", "exp": now() + 3_600, "nonce": nonce});
-                json!({"access_token": "a", "id_token": signed(&key, &claims)}).to_string()
+                    json!({"iss": base_url, "sub": "1", "aud": "c", "exp": now() + 3_600, "nonce": nonce});
+                json!({"access_token": "a", "id_token": sign_jwt(&key, &claims)}).to_string()
             }
             ("/userinfo", _) => response(
                 "200 OK\r\ncontent-type: application/jwt",
-                &signed(&key, &json!({"sub": "1", "name": "Ann"})),
+                &sign_jwt(&key, &json!({"sub": "1", "name": "Ann"})),
             ),
             _ => json!({
-                "issuer": own,
-                "authorization_endpoint": format!("{own}/authorize"),
-                "token_endpoint": format!("{own}/token"),
-                "userinfo_endpoint": format!("{own}/userinfo"),
-                "jwks_uri": format!("{own}/keys"),
+                "issuer": base_url,
+                "authorization_endpoint": format!("{base_url}/authorize"),
+                "token_endpoint": format!("{base_url}/token"),
+                "userinfo_endpoint": format!("{base_url}/userinfo"),
+                "jwks_uri": format!("{base_url}/keys"),
                 "id_token_signing_alg_values_supported": ["EdDSA"],
             })
             .to_string(),
@@ -144,22 +144,22 @@ async fn oidc_login_uses_pkce_client_assertion_and_signed_userinfo() {
         })
     };
     let bad = json!({"Name": "m", "Type": "oidc", "MaxTokenTTL": "5m", "Config": config("nope")});
-    let refused = guarded.call("PUT", "/v1/acl/auth-method", bad).await;
-    assert!(refused.body.contains("PemKey must be an unencrypted RSA"), "{refused:?}");
-    create(&guarded, "oidc", config(&client_key.serialize_pem()), "${value.name}").await;
+    let rejected = acl.call("PUT", "/v1/acl/auth-method", bad).await;
+    assert!(rejected.body.contains("PemKey must be an unencrypted RSA"), "{rejected:?}");
+    create(&acl, "oidc", config(&client_key.serialize_pem()), "${value.name}").await;
 
     let begin = json!({"AuthMethod": "m", "RedirectURI": "http://localhost/back"});
-    let begun = guarded.call_as("", "POST", "/v1/acl/oidc/auth-url", &begin).await.json();
-    let url = begun["AuthURL"].as_str().unwrap();
+    let started = acl.call_as("", "POST", "/v1/acl/oidc/auth-url", &begin).await.json();
+    let url = started["AuthURL"].as_str().unwrap();
     assert_eq!(parameter(url, "code_challenge_method"), "S256");
     let end = json!({"AuthMethod": "m", "State": parameter(url, "state"), "Code": "x"});
-    let refused = guarded.call_as("", "POST", "/v1/acl/oidc/callback", &end).await;
-    assert!(refused.body.contains("400 Bad Request (invalid_client: expired)"), "{refused:?}");
+    let rejected = acl.call_as("", "POST", "/v1/acl/oidc/callback", &end).await;
+    assert!(rejected.body.contains("400 Bad Request (invalid_client: expired)"), "{rejected:?}");
     *nonce.lock().unwrap() = Some(parameter(url, "nonce"));
-    let token = guarded.call_as("", "POST", "/v1/acl/oidc/callback", &end).await;
+    let token = acl.call_as("", "POST", "/v1/acl/oidc/callback", &end).await;
     assert_eq!(token.json()["ServiceIdentities"][0]["ServiceName"], "ann", "{token:?}");
 
-    let requests = provider.asked.lock().unwrap().clone();
+    let requests = provider.requests.lock().unwrap().clone();
     let request = requests.iter().rfind(|request| request.starts_with("POST /token")).unwrap();
     assert_eq!(parameter(request, "code_verifier").len(), 64);
     let assertion = Jwt::parse(&parameter(request, "client_assertion")).unwrap();
@@ -167,27 +167,27 @@ async fn oidc_login_uses_pkce_client_assertion_and_signed_userinfo() {
     assert!(pki::is_signed_by(&assertion, &public));
     let claims = ["iss", "sub", "aud"].map(|name| assertion.claims[name].as_str().unwrap());
     assert_eq!(claims, ["c", "c", provider.url.as_str()]);
-    guarded.cluster.agent.shutdown().await;
+    acl.cluster.agent.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn token_name_is_explicit_or_from_auth_method_format() {
-    let guarded = Guarded::start().await;
-    let token = guarded.put("/v1/acl/token", json!({"Name": "deploy"})).await;
+    let acl = AclCluster::start().await;
+    let token = acl.put("/v1/acl/token", json!({"Name": "deploy"})).await;
     let path = format!("/v1/acl/token/{}", token["AccessorID"].as_str().unwrap());
-    assert_eq!(guarded.get(&path).await.json()["Name"], "deploy");
-    assert_eq!(guarded.put(&path, json!({"Name": "release"})).await["Name"], "release");
-    assert_eq!(guarded.put(&path, json!({})).await.get("Name"), None);
+    assert_eq!(acl.get(&path).await.json()["Name"], "deploy");
+    assert_eq!(acl.put(&path, json!({"Name": "release"})).await["Name"], "release");
+    assert_eq!(acl.put(&path, json!({})).await.get("Name"), None);
 
     let key = KeyPair::generate_for(&PKCS_ED25519).unwrap();
     let config =
         json!({"JWTValidationPubKeys": [key.public_key_pem()], "ClaimMappings": {"sub": "user"}});
-    create(&guarded, "jwt", config.clone(), "web").await;
+    create(&acl, "jwt", config.clone(), "web").await;
     let format = "${auth_method_name}-${value.user}";
     let method = json!({"Name": "m", "Type": "jwt", "TokenNameFormat": format, "Config": config});
-    assert_eq!(guarded.put("/v1/acl/auth-method/m", method).await["TokenNameFormat"], format);
-    let bearer = signed(&key, &json!({"iat": now(), "sub": "Ann"}));
-    let token = guarded.call("POST", "/v1/acl/login", login("m", &bearer)).await;
+    assert_eq!(acl.put("/v1/acl/auth-method/m", method).await["TokenNameFormat"], format);
+    let bearer = sign_jwt(&key, &json!({"iat": now(), "sub": "Ann"}));
+    let token = acl.call("POST", "/v1/acl/login", login("m", &bearer)).await;
     assert_eq!(token.json()["Name"], "m-Ann");
-    guarded.cluster.agent.shutdown().await;
+    acl.cluster.agent.shutdown().await;
 }

@@ -4,9 +4,9 @@ use super::*;
 
 /// Returns the disk image after `count` commits and a kill, with the last frame's start and end
 /// offsets.
-fn killed(count: u64) -> (Image, usize, usize) {
+fn image_after_kill(count: u64) -> (Image, usize, usize) {
     let simulated = SimulatedDisk::default();
-    let disk = Disk::over("raft.db".into(), Arc::new(simulated.clone())).unwrap();
+    let disk = Disk::open_in("raft.db".into(), Arc::new(simulated.clone())).unwrap();
     let end = || disk.log().unwrap().current.end as usize;
     let mut last = 0;
     for index in 0..count {
@@ -16,27 +16,27 @@ fn killed(count: u64) -> (Image, usize, usize) {
     (simulated.image(), last, end())
 }
 
-fn refusal(image: Image) -> String {
-    let simulated = SimulatedDisk::with(image.clone());
-    let error = Disk::over("raft.db".into(), Arc::new(simulated.clone())).unwrap_err();
+fn open_error(image: Image) -> String {
+    let simulated = SimulatedDisk::from_image(image.clone());
+    let error = Disk::open_in("raft.db".into(), Arc::new(simulated.clone())).unwrap_err();
     assert!(simulated.image() == image, "the files were changed");
     error.to_string()
 }
 
 fn current(image: &mut Image) -> &mut Vec<u8> {
-    image.get_mut(&Name::Current).unwrap()
+    image.get_mut(&LogFileName::Current).unwrap()
 }
 
 #[test]
 fn rejects_log_missing_acknowledged_entries() {
-    let (whole, last, end) = killed(40);
-    let (mut cut, mut zeroed, mut flipped) = (whole.clone(), whole.clone(), whole);
+    let (intact, last, end) = image_after_kill(40);
+    let (mut cut, mut zeroed, mut flipped) = (intact.clone(), intact.clone(), intact);
     current(&mut cut).truncate(last);
     current(&mut zeroed)[last..].fill(0);
     current(&mut flipped)[end - 1] ^= 1;
     for image in [cut, zeroed, flipped] {
         assert_eq!(
-            refusal(image),
+            open_error(image),
             "\"raft.db\" cannot be used: it ends before entry 39, but entries before 40 were acknowledged; \
              remove raft.db.watermark to accept the loss, or restore the data directory from a backup"
         );
@@ -45,26 +45,26 @@ fn rejects_log_missing_acknowledged_entries() {
 
 #[test]
 fn deleted_log_is_not_recreated() {
-    let (mut image, ..) = killed(1);
-    image.remove(&Name::Current);
-    let error = refusal(image);
+    let (mut image, ..) = image_after_kill(1);
+    image.remove(&LogFileName::Current);
+    let error = open_error(image);
     assert!(error.starts_with("\"raft.db\" cannot be used: it is missing, but this"), "{error}");
 }
 
 #[test]
 fn dropped_bytes_are_copied_and_preallocated_zeros_are_not() {
-    let (mut image, last, end) = killed(40);
-    let simulated = SimulatedDisk::with(image.clone());
+    let (mut image, last, end) = image_after_kill(40);
+    let simulated = SimulatedDisk::from_image(image.clone());
     assert!(!open(&simulated).is_new());
-    assert!(!simulated.image().contains_key(&Name::Dropped));
+    assert!(!simulated.image().contains_key(&LogFileName::Dropped));
 
-    image.remove(&Name::Watermark);
+    image.remove(&LogFileName::Watermark);
     current(&mut image)[last..end].fill(0x55);
-    let simulated = SimulatedDisk::with(image.clone());
+    let simulated = SimulatedDisk::from_image(image.clone());
     assert_eq!(open(&simulated).end().unwrap(), 39);
-    assert_eq!(simulated.image()[&Name::Dropped], vec![0x55; end - last]);
+    assert_eq!(simulated.image()[&LogFileName::Dropped], vec![0x55; end - last]);
 
-    let full = SimulatedDisk::with(image);
+    let full = SimulatedDisk::from_image(image);
     full.fill();
     assert_eq!(open(&full).end().unwrap(), 39);
 }
@@ -73,14 +73,14 @@ fn dropped_bytes_are_copied_and_preallocated_zeros_are_not() {
 fn log_opens_after_crash_during_first_start() {
     for seed in 0..50 {
         let simulated = SimulatedDisk::default();
-        simulated.crash(seed, Arc::new(AtomicU64::new(0)));
+        simulated.record_crashes(seed, Arc::new(AtomicU64::new(0)));
         let disk = open(&simulated);
         assert!(disk.is_new());
         for index in 0..3 {
             disk.commit(&[append(index, 1)]).unwrap();
         }
         for crash in simulated.crashes() {
-            let disk = open(&SimulatedDisk::with(crash.image));
+            let disk = open(&SimulatedDisk::from_image(crash.image));
             disk.recover(None).unwrap();
             disk.commit(&[append(disk.end().unwrap(), 1)]).unwrap();
         }
@@ -92,9 +92,9 @@ proptest! {
 
     #[test]
     fn a_damaged_watermark_loses_nothing(bytes in prop::collection::vec(any::<u8>(), 0..40)) {
-        let (mut image, ..) = killed(3);
-        image.insert(Name::Watermark, bytes);
-        prop_assert_eq!(open(&SimulatedDisk::with(image)).end().unwrap(), 3);
+        let (mut image, ..) = image_after_kill(3);
+        image.insert(LogFileName::Watermark, bytes);
+        prop_assert_eq!(open(&SimulatedDisk::from_image(image)).end().unwrap(), 3);
     }
 
     #[test]
@@ -102,14 +102,14 @@ proptest! {
         at in any::<prop::sample::Index>(),
         cut in any::<bool>(),
     ) {
-        let (mut image, _, end) = killed(10);
+        let (mut image, _, end) = image_after_kill(10);
         let at = at.index(end + 100);
         if cut {
             current(&mut image).truncate(at);
         } else {
             current(&mut image)[at..].fill(0);
         }
-        if let Ok(disk) = Disk::over("raft.db".into(), Arc::new(SimulatedDisk::with(image))) {
+        if let Ok(disk) = Disk::open_in("raft.db".into(), Arc::new(SimulatedDisk::from_image(image))) {
             prop_assert_eq!(content(&disk).0.len(), 10);
         }
     }

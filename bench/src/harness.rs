@@ -1,0 +1,221 @@
+//! Starts the servers under test and manages their directories, processes and optional profiler.
+
+use std::cell::{Cell, RefCell};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use product_tests::agent::{AgentSpec, consul};
+use product_tests::ports;
+use product_tests::process::Process;
+use product_tests::reaper::Reaper;
+use product_tests::scratch::Scratch;
+
+use crate::case::Case;
+use crate::catalog::register_all;
+use crate::envoy::{self, CallRoute};
+use crate::sampler::Sampler;
+use crate::server::{Ports, Server};
+
+/// HCL configuration shared by all binaries.
+///
+/// `raft_multiplier = 1`, Consul's production recommendation, cuts its election time from 5-10 s to
+/// 1-2 s. The per-client connection limit is raised from 200 because thousands of readers share one
+/// address.
+const SETTINGS: &str = "disable_update_check = true
+performance { raft_multiplier = 1 }
+limits { http_max_conns_per_client = 10000 }";
+
+/// Number of background services preloaded per unit of `--size`.
+const SERVICES: usize = 50;
+const INSTANCES: usize = 20;
+
+const SMOKE_TEST_WINDOW: Duration = Duration::from_millis(500);
+
+/// The implementation being measured.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Target {
+    /// Column name and path of a `consul` binary.
+    Consul(String, PathBuf),
+    /// Column name and path of an Envoy binary, which acts only as a sidecar.
+    Envoy(String, PathBuf),
+    /// The baseline that shows this machine's limit: canned responses, echoes and a bare log.
+    Limit,
+}
+
+impl Target {
+    /// Returns the column heading.
+    pub fn name(&self) -> &str {
+        match self {
+            Self::Consul(name, _) | Self::Envoy(name, _) => name,
+            Self::Limit => "limit",
+        }
+    }
+
+    /// Returns `true` if this target can run `case`.
+    pub fn supports(&self, case: Case) -> bool {
+        !matches!(self, Self::Envoy(..)) || case == Case::Calls
+    }
+}
+
+/// The directories and processes of a run. Both are cleaned up on drop.
+#[derive(Debug)]
+pub struct Harness {
+    /// Duration of each load phase.
+    pub window: Duration,
+    /// See [`crate::arguments::AgentSpec::size`].
+    size: usize,
+    scratch: Scratch,
+    data: PathBuf,
+    // Declared after `scratch` so that processes are killed before their data is removed.
+    _data_reaper: Reaper,
+    bench_binary: PathBuf,
+    started: Cell<u32>,
+    profile_dir: RefCell<Option<PathBuf>>,
+}
+
+impl Harness {
+    /// Creates a harness with data directories under `dir`, which should be on a real disk.
+    /// `bench_binary` is this executable, which also runs the baseline server.
+    pub fn new(
+        dir: &Path,
+        bench_binary: &Path,
+        window: Duration,
+        size: usize,
+    ) -> Result<Self, String> {
+        let data = dir.join(format!("run-{}", std::process::id()));
+        let failed = |e: std::io::Error| format!("{}: {e}", data.display());
+        std::fs::create_dir_all(&data).map_err(failed)?;
+        let data_reaper = Reaper::start(Some(&data)).map_err(failed)?;
+        let scratch = Scratch::new("bench")
+            .map_err(|e| format!("cannot create a temporary directory: {e}"))?;
+        raise_open_file_limit();
+        Ok(Self {
+            window,
+            size,
+            scratch,
+            data,
+            _data_reaper: data_reaper,
+            bench_binary: bench_binary.to_path_buf(),
+            started: Cell::new(0),
+            profile_dir: RefCell::new(None),
+        })
+    }
+
+    /// Returns `true` if the window is too short to measure, so the cases are only being
+    /// smoke-tested.
+    pub fn is_smoke_test(&self) -> bool {
+        self.window < SMOKE_TEST_WINDOW
+    }
+
+    /// See [`crate::arguments::AgentSpec::size`].
+    pub const fn size(&self) -> usize {
+        self.size
+    }
+
+    /// Attaches a profiler to every server started from now on, writing its output to `dir`.
+    pub fn enable_profiling(&self, dir: &Path) {
+        self.profile_dir.replace(Some(dir.to_path_buf()));
+    }
+
+    /// Starts a server and returns it with the time until its first acknowledged write.
+    pub async fn start_timed(&self, target: &Target) -> Result<(Server, Duration), String> {
+        self.launch(target, "").await
+    }
+
+    /// Starts a server with `settings` appended to the shared configuration.
+    async fn launch(&self, target: &Target, settings: &str) -> Result<(Server, Duration), String> {
+        let number = self.started.get() + 1;
+        self.started.set(number);
+        let node = format!("{}-{number}", target.name());
+        let data = self.data.join(&node);
+        std::fs::create_dir_all(&data).map_err(|e| format!("{}: {e}", data.display()))?;
+        let ports = Ports { http: ports::free_port(), dns: ports::free_port() };
+        let (command, plan) = match target {
+            Target::Consul(_, binary) => {
+                // Each server is its own cluster, and peers need distinct datacenter names.
+                let mut plan = AgentSpec::new(binary, &node, &format!("dc-{node}"));
+                (plan.http, plan.dns) = (ports.http, Some(ports.dns));
+                plan.extra_hcl = format!("{SETTINGS}\n{settings}");
+                (plan.prepare_command(consul(binary), &self.scratch, &data)?, Some(plan))
+            }
+            Target::Envoy(name, _) => return Err(format!("{name} is an Envoy, not a server")),
+            Target::Limit => {
+                let mut command = Command::new(&self.bench_binary);
+                let ports = [ports.http.to_string(), ports.dns.to_string()];
+                command.arg("serve").args(ports).arg(&data);
+                (command, None)
+            }
+        };
+        let failed = |e| format!("cannot start {node}: {e}");
+        if !self.is_smoke_test() {
+            // Flush dirty pages from a build or an earlier server, which would slow this server's
+            // fsyncs.
+            rustix::fs::sync();
+        }
+        let start = Instant::now();
+        let process = self.scratch.spawn(&node, command).map_err(failed)?;
+        let mut server = Server::new(process, ports, data, plan);
+        server.first_write().await?;
+        let elapsed = start.elapsed();
+        if let Some(dir) = self.profile_dir.borrow().as_deref() {
+            server.sampler = Some(Sampler::start(&self.scratch, dir, &node, server.id())?);
+        }
+        Ok((server, elapsed))
+    }
+
+    /// Restarts a server with the same configuration and data. Returns the time from start to the
+    /// first acknowledged write.
+    pub async fn restart(&self, server: &mut Server) -> Result<Duration, String> {
+        let plan = server.plan.as_ref().ok_or("the baseline server cannot be restarted")?;
+        let command = plan.prepare_command(consul(&plan.binary), &self.scratch, &server.data)?;
+        server.stop()?;
+        let start = Instant::now();
+        server.process = self.spawn(server.process.name(), command)?;
+        server.first_write().await?;
+        Ok(start.elapsed())
+    }
+
+    /// Spawns a helper process that is killed at the end of the run.
+    pub fn spawn(&self, name: &str, command: Command) -> Result<Process, String> {
+        self.scratch.spawn(name, command).map_err(|e| format!("cannot start {name}: {e}"))
+    }
+
+    /// Writes the configurations of two Envoys and returns their paths, the callee's first.
+    pub(crate) fn configure_envoys(
+        &self,
+        name: &str,
+        route: CallRoute,
+    ) -> Result<[PathBuf; 2], String> {
+        envoy::configure(&self.scratch, name, route)
+    }
+
+    /// Starts a server, preloads it according to `--size` and waits until it is idle.
+    pub async fn start(&self, target: &Target) -> Result<Server, String> {
+        let (server, _) = self.start_timed(target).await?;
+        if !server.is_limit() {
+            let others: Vec<String> =
+                (SERVICES..self.size * SERVICES).map(|number| format!("other-{number}")).collect();
+            register_all(&server, &others, INSTANCES).await?;
+        }
+        server.wait_until_idle().await?;
+        Ok(server)
+    }
+
+    /// Starts an empty server with additional `settings` and waits until it is idle.
+    pub async fn start_empty(&self, target: &Target, settings: &str) -> Result<Server, String> {
+        let (server, _) = self.launch(target, settings).await?;
+        server.wait_until_idle().await?;
+        Ok(server)
+    }
+}
+
+/// Raises the open file limit for this process and its children, since each of thousands of readers
+/// needs a descriptor.
+fn raise_open_file_limit() {
+    use rustix::process::{Resource, getrlimit, setrlimit};
+    let mut limit = getrlimit(Resource::Nofile);
+    limit.current = limit.maximum;
+    // If this fails, the case that needs the descriptors reports an error.
+    let _ = setrlimit(Resource::Nofile, limit);
+}

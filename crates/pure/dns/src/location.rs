@@ -1,0 +1,174 @@
+//! Parses the suffix after the lookup keyword: namespace, partition, and datacenter or peer.
+
+/// Keyword that follows a port name.
+const PORT_KEYWORD: &str = "port";
+
+/// Partition, namespace and cluster that a name refers to, in the client's letter case.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Location {
+    /// Partition; `None` means the agent's.
+    pub partition: Option<String>,
+    /// Namespace; `None` means the default one.
+    pub namespace: Option<String>,
+    pub cluster: Cluster,
+}
+
+/// The cluster that a name refers to.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Cluster {
+    /// Unspecified: the local datacenter.
+    #[default]
+    Local,
+    /// A named datacenter.
+    Datacenter(String),
+    /// The data imported from a named peer.
+    Peer(String),
+}
+
+/// Keyword that qualifies the preceding label.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum SuffixKeyword {
+    Namespace,
+    Partition,
+    Datacenter,
+    Peer,
+}
+
+impl SuffixKeyword {
+    fn parse(label: &str) -> Option<Self> {
+        const KEYWORDS: [(&str, SuffixKeyword); 4] = [
+            ("ns", SuffixKeyword::Namespace),
+            ("ap", SuffixKeyword::Partition),
+            ("dc", SuffixKeyword::Datacenter),
+            ("peer", SuffixKeyword::Peer),
+        ];
+        KEYWORDS
+            .iter()
+            .find(|(keyword, _)| keyword.eq_ignore_ascii_case(label))
+            .map(|(_, keyword)| *keyword)
+    }
+}
+
+impl Location {
+    /// Parses an empty suffix, a bare `<datacenter>`, or any of `<namespace>.ns`, `<partition>.ap`
+    /// and either `<datacenter>.dc` or `<peer>.peer`, in any order. Returns `None` if the suffix is
+    /// invalid.
+    pub(crate) fn parse(suffix: &[&str]) -> Option<Self> {
+        let mut location = Self::default();
+        if let [datacenter] = suffix {
+            location.cluster = Cluster::Datacenter((*datacenter).to_owned());
+            return Some(location);
+        }
+        for pair in suffix.chunks(2) {
+            let [name, keyword] = pair else { return None };
+            let name = (*name).to_owned();
+            match SuffixKeyword::parse(keyword)? {
+                SuffixKeyword::Namespace => set_once(&mut location.namespace, name)?,
+                SuffixKeyword::Partition => set_once(&mut location.partition, name)?,
+                _ if location.cluster != Cluster::Local => return None,
+                SuffixKeyword::Datacenter => location.cluster = Cluster::Datacenter(name),
+                SuffixKeyword::Peer => location.cluster = Cluster::Peer(name),
+            }
+        }
+        Some(location)
+    }
+
+    /// Like [`Self::parse`], but also accepts a `<port>.port` pair and returns the port name.
+    pub(crate) fn parse_with_port(suffix: &[&str]) -> Option<(Option<String>, Self)> {
+        let (mut port, mut rest) = (None, Vec::new());
+        for pair in suffix.chunks(2) {
+            match pair {
+                [name, keyword] if keyword.eq_ignore_ascii_case(PORT_KEYWORD) => {
+                    set_once(&mut port, (*name).to_owned())?;
+                }
+                other => rest.extend_from_slice(other),
+            }
+        }
+        Some((port, Self::parse(&rest)?))
+    }
+
+    /// Returns `true` if the suffix is a keyword with no label before it. It may still be a
+    /// datacenter of that name.
+    pub(crate) fn is_lone_keyword(suffix: &[&str]) -> bool {
+        matches!(suffix, [keyword] if SuffixKeyword::parse(keyword).is_some() || keyword.eq_ignore_ascii_case(PORT_KEYWORD))
+    }
+
+    /// Replaces a peer with the local cluster.
+    pub(crate) fn without_peer(mut self) -> Self {
+        if let Cluster::Peer(_) = self.cluster {
+            self.cluster = Cluster::Local;
+        }
+        self
+    }
+
+    /// Parses the suffix after `virtual`. A bare label is a peer here, because virtual IPs do not
+    /// cross datacenters.
+    pub(crate) fn parse_virtual(suffix: &[&str]) -> Option<Self> {
+        let mut location = Self::parse(suffix)?;
+        location.cluster = match (suffix, location.cluster) {
+            ([peer], _) => Cluster::Peer((*peer).to_owned()),
+            (_, Cluster::Peer(peer)) => Cluster::Peer(peer),
+            _ => Cluster::Local,
+        };
+        Some(location)
+    }
+}
+
+/// Sets `field`, returning `None` if it was already set.
+fn set_once(field: &mut Option<String>, name: String) -> Option<()> {
+    field.replace(name).is_none().then_some(())
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn place(text: &str) -> Option<Location> {
+        let labels: Vec<&str> = text.split('.').filter(|label| !label.is_empty()).collect();
+        Location::parse(&labels)
+    }
+
+    #[test]
+    fn accepts_each_part_once_in_any_order() {
+        let full = |cluster| {
+            let (partition, namespace) = (Some("team".to_owned()), Some("dev".to_owned()));
+            Some(Location { partition, namespace, cluster })
+        };
+        let (dc, peer) = (Cluster::Datacenter("dc1".into()), Cluster::Peer("east".into()));
+        assert_eq!(place(""), Some(Location::default()));
+        assert_eq!(place("dev.ns.team.ap"), full(Cluster::Local));
+        assert_eq!(place("dev.ns.team.ap.dc1.dc"), full(dc.clone()));
+        assert_eq!(place("dc1.DC.team.Ap.dev.NS"), full(dc));
+        assert_eq!(place("team.ap.east.peer.dev.ns"), full(peer));
+        for bad in [
+            "dev.ns.dev.ns",
+            "team.ap.other.ap",
+            "dc1.dc.dc1.dc",
+            "east.peer.dc1.dc",
+            "dev.ns.dc1",
+            "dc1.dev.ns",
+            "group.sg",
+            "dev.ns.group.sg",
+        ] {
+            assert_eq!(place(bad), None, "{bad}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn parsed_parts_come_from_the_input(labels in prop::collection::vec("[a-z]{1,3}|ns|ap|dc|peer", 0..10)) {
+            let labels: Vec<&str> = labels.iter().map(String::as_str).collect();
+            if let Some(Location { partition, namespace, cluster }) = Location::parse(&labels) {
+                let other = match cluster {
+                    Cluster::Local => None,
+                    Cluster::Datacenter(name) | Cluster::Peer(name) => Some(name),
+                };
+                let parts: Vec<String> = [partition, namespace, other].into_iter().flatten().collect();
+                prop_assert_eq!(parts.len(), labels.len().div_ceil(2));
+                prop_assert!(parts.iter().all(|name| labels.contains(&&**name)));
+            }
+        }
+    }
+}

@@ -1,0 +1,79 @@
+//! "Permission denied" messages. Clients match on their wording.
+
+use std::fmt;
+
+use super::{Access, Names, Permission, Resource};
+
+/// Accessor ID of the anonymous token.
+pub const ANONYMOUS: &str = "00000000-0000-0000-0000-000000000002";
+
+/// The reason that a permission check failed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum MissingPermission {
+    /// This permission is missing.
+    Permission(Permission),
+    /// Denied without naming a permission.
+    Unnamed,
+}
+
+impl MissingPermission {
+    /// Formats the error message for the token with this accessor ID.
+    pub fn message(&self, accessor: &str) -> String {
+        let Self::Permission(permission) = self else { return "Permission denied".to_owned() };
+        match accessor {
+            ANONYMOUS => format!(
+                "Permission denied: anonymous token lacks permission {permission}. The anonymous token is used implicitly when a request does not specify a token."
+            ),
+            _ => format!(
+                "Permission denied: token with AccessorID '{accessor}' lacks permission {permission}"
+            ),
+        }
+    }
+}
+
+/// Formats as in `'service:read' on "web"`.
+impl fmt::Display for Permission {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (resource, access) = (self.resource.as_str(), self.access.as_str());
+        write!(f, "'{resource}:{access}'")?;
+        match &self.names {
+            Names::Unnamed => Ok(()),
+            Names::One(name) | Names::Prefix(name) if name.is_empty() => Ok(()),
+            Names::One(name) | Names::Prefix(name) => write!(f, " on \"{}\"", crate::escaped(name)),
+            Names::Any => write!(f, " on \"any {resource}\""),
+            Names::Every => write!(f, " on \"all {resource}s\""),
+        }
+    }
+}
+
+impl Resource {
+    /// Returns the name used in rules and error messages.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Acl => "acl",
+            Self::Agent => "agent",
+            Self::Event => "event",
+            Self::Intention => "intention",
+            Self::Key => "key",
+            Self::Keyring => "keyring",
+            Self::Mesh => "mesh",
+            Self::Node => "node",
+            Self::Operator => "operator",
+            Self::Peering => "peering",
+            Self::Query => "query",
+            Self::Service => "service",
+            Self::Session => "session",
+        }
+    }
+}
+
+impl Access {
+    /// Returns the name used in rules and error messages.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Read => "read",
+            Self::List => "list",
+            Self::Write => "write",
+        }
+    }
+}

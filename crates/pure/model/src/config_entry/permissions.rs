@@ -1,0 +1,162 @@
+//! ACL permissions required to read, write and delete each kind of config entry.
+
+use super::{
+    ApiGateway, ConfigEntry, EntryKind, IngressGateway, JwtIssuer, Mesh, ProxyDefaults,
+    ServiceResolver, TerminatingGateway,
+};
+use crate::{
+    Str, Tenancy,
+    acl::{Access, Names, Permission, Required, Resource},
+};
+
+/// Kinds that have no Rust type in this crate.
+const BOUND_GATEWAY: &str = "bound-api-gateway";
+const SAMENESS_GROUP: &str = "sameness-group";
+
+/// Returns the permissions required to read an entry.
+pub fn to_read(tenancy: &Tenancy, kind: &str, name: &Str) -> Required {
+    match kind {
+        // Every proxy needs these entries.
+        ProxyDefaults::KIND | Mesh::KIND | SAMENESS_GROUP => Required::Nothing,
+        // Reading requires `service:read` on the gateway, while writing is guarded by `mesh`.
+        ApiGateway::KIND | BOUND_GATEWAY | IngressGateway::KIND | TerminatingGateway::KIND => {
+            Permission::named(Resource::Service, Access::Read, tenancy, name)
+        }
+        // Any proxy with `service:write` needs these entries to validate its callers' JWTs.
+        JwtIssuer::KIND => {
+            let any_service = Permission {
+                resource: Resource::Service,
+                access: Access::Write,
+                names: Names::Any,
+                tenancy: Tenancy::all_namespaces(&tenancy.partition),
+            };
+            Required::Any(vec![
+                Required::Permission(any_service),
+                entry_permission(tenancy, kind, name, Access::Read),
+            ])
+        }
+        _ => entry_permission(tenancy, kind, name, Access::Read),
+    }
+}
+
+/// Returns the permissions required to write an entry. Routing traffic to another service also
+/// requires `service:read` on it, unless it is imported from a peer.
+pub fn to_write(tenancy: &Tenancy, entry: &ConfigEntry) -> Required {
+    let on_entry = entry_permission(tenancy, entry.kind(), entry.name(), Access::Write);
+    let empty = Str::from("");
+    let targets: Vec<[&Str; 4]> = match entry {
+        ConfigEntry::ServiceResolver(resolver) => resolver_targets(resolver, &empty),
+        ConfigEntry::ServiceRouter(router) => {
+            let targets = router.routes.iter().filter_map(|route| route.destination.as_ref());
+            targets
+                .map(|target| [&target.service, &target.namespace, &target.partition, &empty])
+                .collect()
+        }
+        ConfigEntry::ServiceSplitter(splitter) => {
+            let targets = splitter.splits.iter();
+            targets
+                .map(|target| [&target.service, &target.namespace, &target.partition, &empty])
+                .collect()
+        }
+        _ => return on_entry,
+    };
+    let or = |text: &Str, fallback: &Str| if text.is_empty() { fallback } else { text }.clone();
+    let on_targets = targets.into_iter().filter(|[.., peer]| peer.is_empty()).filter_map(
+        |[service, namespace, partition, _]| {
+            let name = or(service, entry.name());
+            let target_tenancy = Tenancy {
+                partition: or(partition, &tenancy.partition),
+                namespace: or(namespace, &tenancy.namespace),
+            };
+            let is_self = name == *entry.name() && target_tenancy == *tenancy;
+            (!is_self)
+                .then(|| Permission::named(Resource::Service, Access::Read, &target_tenancy, &name))
+        },
+    );
+    Required::All([on_entry].into_iter().chain(on_targets).collect())
+}
+
+/// Returns a resolver's targets as service, namespace, partition and peer. Empty parts default to
+/// those of the entry.
+fn resolver_targets<'e>(resolver: &'e ServiceResolver, empty: &'e Str) -> Vec<[&'e Str; 4]> {
+    let redirects = resolver.redirect.iter();
+    let mut targets: Vec<[&Str; 4]> = redirects
+        .map(|target| [&target.service, &target.namespace, &target.partition, &target.peer])
+        .collect();
+    for failover in resolver.failover.values() {
+        targets.push([&failover.service, &failover.namespace, empty, empty]);
+        let others = failover.targets.iter();
+        targets.extend(
+            others.map(|target| {
+                [&target.service, &target.namespace, &target.partition, &target.peer]
+            }),
+        );
+    }
+    targets
+}
+
+/// Returns the permissions required to delete an entry.
+pub fn to_delete(tenancy: &Tenancy, kind: &str, name: &Str) -> Required {
+    entry_permission(tenancy, kind, name, Access::Write)
+}
+
+fn entry_permission(tenancy: &Tenancy, kind: &str, name: &Str, access: Access) -> Required {
+    match ConfigEntry::resource_of_kind(kind) {
+        Resource::Mesh => {
+            Permission::unnamed(Resource::Mesh, access, &Tenancy::of_partition(&tenancy.partition))
+        }
+        resource => Permission::named(resource, access, tenancy, name),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn write_requires_read_on_routing_targets() {
+        let tenancy = Tenancy::default();
+        let entry = ConfigEntry::decode(&json!({
+            "Kind": "service-resolver", "Name": "web",
+            "Redirect": {"Service": "shop"},
+            "Failover": {"*": {"Targets": [
+                {"Service": "spare"}, {"Service": "web"}, {"Peer": "east"}, {"Namespace": "b"},
+            ]}},
+        }))
+        .unwrap();
+        let to = |access, name: &str| {
+            Permission::named(Resource::Service, access, &tenancy, &name.into())
+        };
+        let other_namespace = Tenancy { namespace: "b".into(), ..Tenancy::default() };
+        assert_eq!(
+            to_write(&tenancy, &entry),
+            Required::All(vec![
+                to(Access::Write, "web"),
+                to(Access::Read, "shop"),
+                to(Access::Read, "spare"),
+                Permission::named(Resource::Service, Access::Read, &other_namespace, &"web".into()),
+            ])
+        );
+    }
+
+    #[test]
+    fn each_kind_maps_to_its_acl_resource() {
+        let resource = |kind: &str| match to_delete(&Tenancy::default(), kind, &"x".into()) {
+            Required::Permission(right) => right.resource,
+            other => panic!("{other:?}"),
+        };
+        let service =
+            ["service-defaults", "service-resolver", "service-router", "service-splitter"];
+        for kind in super::super::KINDS {
+            let expected = match kind {
+                "service-intentions" => Resource::Intention,
+                _ if service.contains(&kind) => Resource::Service,
+                _ => Resource::Mesh,
+            };
+            assert_eq!(resource(kind), expected, "{kind}");
+        }
+        assert_eq!(to_read(&Tenancy::default(), "mesh", &"mesh".into()), Required::Nothing);
+    }
+}

@@ -1,0 +1,74 @@
+//! An index of the intentions that allow a peer's services, by destination. Avoids scanning all
+//! intentions for each of thousands of exported services.
+
+use std::collections::BTreeMap;
+
+use super::{Intention, Service, WILDCARD, sorted, unsorted};
+use crate::ConfigEntry;
+
+/// The intentions of one peer that allow all traffic or have L7 permissions.
+#[derive(Debug)]
+pub struct PeerIntentions<'e> {
+    /// Keyed by lowercased destination name, which may be `*`.
+    by_destination: BTreeMap<String, Vec<Intention<'e>>>,
+}
+
+impl<'e> PeerIntentions<'e> {
+    /// Indexes the intentions in `entries` whose source is `peer`.
+    pub fn new(entries: impl IntoIterator<Item = &'e ConfigEntry>, peer: &str) -> Self {
+        let is_allowing = |intention: &Intention<'e>| {
+            *intention.source.peer == *peer
+                && (intention.allows() || !intention.source.permissions.is_empty())
+        };
+        let mut by_destination: BTreeMap<String, Vec<Intention<'e>>> = BTreeMap::new();
+        for intention in unsorted(entries).filter(is_allowing) {
+            by_destination.entry(intention.entry.name.to_lowercase()).or_default().push(intention);
+        }
+        Self { by_destination }
+    }
+
+    /// Returns the intentions whose destination matches `service`, [`sorted`].
+    pub fn for_destination(&self, service: &Service) -> Vec<Intention<'e>> {
+        let exact = (&*service.name != WILDCARD).then(|| service.name.to_lowercase());
+        let names = exact.as_deref().into_iter().chain([WILDCARD]);
+        let candidates = names.filter_map(|name| self.by_destination.get(name)).flatten();
+        sorted(candidates.filter(|intention| intention.is_to(service)).copied())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::intention::tests::entry_in;
+
+    #[test]
+    fn returns_allowing_intentions_for_exact_and_wildcard_destination() {
+        let source = |name, peer, action| json!({"Name": name, "Peer": peer, "Action": action});
+        let get = json!([{"Action": "allow", "HTTP": {"Methods": ["GET"]}}]);
+        let db_sources = json!([
+            source("web", "east", "allow"),
+            source("denied", "east", "deny"),
+            source("of-another-peer", "west", "allow"),
+            source("local", "", "allow"),
+            {"Name": "reader", "Peer": "east", "Permissions": get},
+        ]);
+        let entries = [
+            entry_in("default", "*", &json!([source("audit", "east", "allow")])),
+            entry_in("default", "Db", &db_sources),
+            entry_in("team", "db", &json!([source("elsewhere", "east", "allow")])),
+        ];
+        let index = PeerIntentions::new(&entries, "east");
+        let callers = |name: &str| -> Vec<&str> {
+            index
+                .for_destination(&Service::in_default_tenancy(name))
+                .iter()
+                .map(|intention| &*intention.source.name)
+                .collect()
+        };
+        assert_eq!(callers("dB"), ["reader", "web", "audit"]);
+        assert_eq!(callers("cache"), ["audit"]);
+        assert_eq!(callers("*"), ["audit"]);
+    }
+}

@@ -1,0 +1,197 @@
+//! Diagnosis of a peering, as shown by `consul peering doctor`.
+//!
+//! The caller probes the peer first, so that the result is current, and passes the outcome in as
+//! [`DiagnosisInput`]. [`diagnose`] checks the connection and, only if that is healthy, the imported and
+//! exported services. The resulting findings determine the verdict and are rendered as a summary,
+//! detail lines and suggested commands. This module does no I/O.
+
+mod rejection;
+mod report;
+mod services;
+
+use model::{
+    PeeringState, Str, Timestamp,
+    peering::{Diagnosis, Finding, Freshness, ServiceHealth, StoredPeering, Verdict},
+};
+use state::{Reader, Store};
+use syntax::spelling::closest;
+
+pub use rejection::classify_rejection;
+pub use report::peering_command;
+
+use report::Report;
+
+/// Inputs for diagnosing one peering.
+#[derive(Clone, Debug)]
+pub struct DiagnosisInput<'a> {
+    pub store: &'a Store,
+    /// The peering as returned by reads, including its stream status.
+    pub row: &'a StoredPeering,
+    /// Result of probing the connection.
+    pub probe: ConnectionProbe,
+    /// Problems with the server addresses that this cluster puts in its peering tokens.
+    pub address_problems: Vec<String>,
+    /// Name to suggest to the peer for this cluster in a new token: the local datacenter.
+    pub local_name: &'a str,
+    /// Local DNS domain, without a trailing dot.
+    pub domain: &'a str,
+    /// `true` if mesh traffic that matches no intention is allowed.
+    pub default_allow: bool,
+    /// Current time, from the same clock as the stream timestamps.
+    pub now: Timestamp,
+}
+
+/// Observed state of the connection to a peer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ConnectionProbe {
+    /// The peer responded on its stream.
+    Responsive,
+    /// A stream is open, but the peer did not respond on it.
+    Unresponsive,
+    /// This cluster is the dialer and could not connect. Holds the cause for each address.
+    DialFailed(Vec<Finding>),
+    /// The peer is the dialer and has no open stream.
+    AwaitingDialer,
+}
+
+/// Diagnoses a peering.
+pub fn diagnose(input: &DiagnosisInput<'_>) -> Diagnosis {
+    let peering = &input.row.peering;
+    let reader = Reader::new(input.store);
+    let imported = services::imported(&reader, input);
+    let exported = services::exported(&reader, input);
+    let mut findings = connection_findings(input);
+    let verdict = connection_verdict(&findings).unwrap_or_else(|| {
+        findings.extend(services::findings(&reader, input));
+        match findings.iter().all(is_informational) {
+            true => Verdict::Ok,
+            false => Verdict::Impaired,
+        }
+    });
+    let live = input.row.live.as_ref();
+    let broken_since = live.and_then(|live| live.broken_since);
+    let millis = |since: Timestamp| input.now.0.saturating_sub(since.0).max(0) / 1_000_000;
+    let broken_for_ms = broken_since.filter(|_| verdict == Verdict::Broken).map(millis);
+    let context = ReportContext {
+        store: input.store,
+        peer: &peering.name,
+        partition: &peering.partition,
+        remote_partition: &peering.remote.partition,
+        local_name: input.local_name,
+        is_dialer: input.row.is_dialer(),
+        broken_for_ms: broken_for_ms.map(i64::cast_unsigned),
+        freshness: live.and_then(|live| live.freshness),
+        now: input.now,
+        imported: &imported,
+        exported: &exported,
+    };
+    let Report { summary, details, steps } = report::render(verdict, &findings, &context);
+    Diagnosis {
+        name: peering.name.clone(),
+        partition: peering.partition.clone(),
+        verdict,
+        summary,
+        details,
+        steps,
+        findings,
+        state: Some(peering.state),
+        addresses: input.row.dial_addresses().to_vec(),
+        broken_for_ms: context.broken_for_ms,
+        imported,
+        exported,
+    }
+}
+
+/// Context needed to render findings as text.
+struct ReportContext<'a> {
+    store: &'a Store,
+    peer: &'a str,
+    partition: &'a str,
+    /// The peer's name for its own partition of this peering; empty if not yet known.
+    remote_partition: &'a str,
+    local_name: &'a str,
+    is_dialer: bool,
+    broken_for_ms: Option<u64>,
+    freshness: Option<Freshness>,
+    now: Timestamp,
+    imported: &'a [ServiceHealth],
+    exported: &'a [ServiceHealth],
+}
+
+/// Diagnoses a peer name that matches no peering, listing any services exported to it.
+pub fn diagnose_unknown_peer(
+    store: &Store,
+    partition: &Str,
+    name: &Str,
+    peerings: &[Str],
+) -> Diagnosis {
+    let exported = Reader::new(store).exports_to(partition, name);
+    let exported = exported.iter().map(|service| service.to_string().into()).collect();
+    let meant = closest(name, peerings.iter().map(|peering| &**peering)).map(Str::from);
+    let findings = vec![Finding::NoPeering { exported, meant }];
+    let context = ReportContext {
+        store,
+        peer: name,
+        partition,
+        remote_partition: "",
+        local_name: "",
+        is_dialer: false,
+        broken_for_ms: None,
+        freshness: None,
+        now: Timestamp::default(),
+        imported: &[],
+        exported: &[],
+    };
+    let Report { summary, details, steps } = report::render(Verdict::Missing, &findings, &context);
+    Diagnosis {
+        name: name.clone(),
+        partition: partition.clone(),
+        verdict: Verdict::Missing,
+        summary,
+        details,
+        steps,
+        findings,
+        state: None,
+        addresses: Vec::new(),
+        broken_for_ms: None,
+        imported: Vec::new(),
+        exported: Vec::new(),
+    }
+}
+
+/// Returns the findings about the connection itself.
+fn connection_findings(input: &DiagnosisInput<'_>) -> Vec<Finding> {
+    let address_problems = || {
+        let problems = input.address_problems.iter();
+        problems.map(|reason| Finding::OwnAddresses { reason: reason.clone() })
+    };
+    match (input.row.peering.state, &input.probe) {
+        (PeeringState::Deleting, _) => vec![Finding::DeletedHere],
+        (PeeringState::Terminated, _) => vec![Finding::DeletedThere],
+        (_, ConnectionProbe::Responsive) => Vec::new(),
+        (_, ConnectionProbe::Unresponsive) => vec![Finding::Silent],
+        (_, ConnectionProbe::DialFailed(failures)) if failures.is_empty() => vec![Finding::Silent],
+        (_, ConnectionProbe::DialFailed(failures)) => failures.clone(),
+        (PeeringState::Pending, ConnectionProbe::AwaitingDialer) => {
+            [Finding::TokenUnused].into_iter().chain(address_problems()).collect()
+        }
+        (_, ConnectionProbe::AwaitingDialer) => vec![Finding::Away],
+    }
+}
+
+/// Returns the verdict implied by the connection findings, or `None` if the connection is healthy.
+fn connection_verdict(findings: &[Finding]) -> Option<Verdict> {
+    Some(match findings.first()? {
+        Finding::DeletedHere | Finding::DeletedThere | Finding::Forgotten { .. } => Verdict::Ended,
+        Finding::TokenUnused => Verdict::Waiting,
+        _ => Verdict::Broken,
+    })
+}
+
+/// Returns `true` if the finding may be intentional and so does not affect the verdict.
+const fn is_informational(finding: &Finding) -> bool {
+    matches!(finding, Finding::NobodyMayCall { .. })
+}
+
+#[cfg(test)]
+mod tests;

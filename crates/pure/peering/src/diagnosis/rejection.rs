@@ -1,0 +1,22 @@
+//! Classification of a peer's stream rejection. Consul and Proconsul send the same error texts.
+
+use model::{Str, peering::Finding};
+
+/// Prefix of the error for a peering that is unknown to the acceptor.
+const UNKNOWN_PEER_ERROR: &str = "initial subscription for unknown PeerID";
+/// Error for a wrong or superseded stream secret.
+const INVALID_SECRET_ERROR: &str = "invalid peering stream secret";
+/// Error returned when the acceptor has no secret for the peering.
+const NO_SECRET_ERROR: &str = "peering must be re-established";
+
+/// Maps the error text with which the peer at `address` rejected the stream to a finding.
+pub fn classify_rejection(address: &str, text: &str) -> Finding {
+    let address: Str = address.into();
+    if text.contains(UNKNOWN_PEER_ERROR) {
+        Finding::Forgotten { address }
+    } else if text.contains(INVALID_SECRET_ERROR) || text.contains(NO_SECRET_ERROR) {
+        Finding::Superseded { address }
+    } else {
+        Finding::Refused { address, reason: text.to_owned() }
+    }
+}

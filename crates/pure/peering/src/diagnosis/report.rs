@@ -1,0 +1,144 @@
+//! Renders findings as a one-line summary, detail lines and suggested steps.
+
+mod commands;
+mod connection;
+mod services;
+
+use model::{
+    Elapsed,
+    peering::{Finding, Freshness, Step, Verdict},
+};
+
+use super::{ReportContext, is_informational};
+
+pub use commands::peering_command;
+
+/// Maximum number of services listed by name. The rest are only counted.
+const MAX_NAMES: usize = 20;
+
+/// Rendered text of one or more findings. `summary` is printed after the peer's name and the
+/// verdict.
+#[derive(Default)]
+pub(super) struct Report {
+    pub(super) summary: String,
+    pub(super) details: Vec<String>,
+    pub(super) steps: Vec<Step>,
+}
+
+impl Report {
+    fn new(summary: String) -> Self {
+        Self { summary, ..Self::default() }
+    }
+
+    fn detail(mut self, line: impl Into<String>) -> Self {
+        self.details.push(line.into());
+        self
+    }
+
+    fn step(mut self, purpose: &str, command: impl Into<String>, remark: &str) -> Self {
+        self.steps.push(Step {
+            purpose: purpose.to_owned(),
+            place: String::new(),
+            command: command.into(),
+            remark: remark.to_owned(),
+        });
+        self
+    }
+
+    fn step_at(mut self, purpose: &str, location: &str, command: impl Into<String>) -> Self {
+        self.steps.push(Step {
+            purpose: purpose.to_owned(),
+            place: location.to_owned(),
+            command: command.into(),
+            remark: String::new(),
+        });
+        self
+    }
+
+    /// Appends the details and steps of `other`, skipping duplicates.
+    fn merge(mut self, other: Self) -> Self {
+        for detail in other.details {
+            if !self.details.contains(&detail) {
+                self.details.push(detail);
+            }
+        }
+        for step in other.steps {
+            if !self.steps.contains(&step) {
+                self.steps.push(step);
+            }
+        }
+        self
+    }
+}
+
+/// Renders all findings into one report.
+pub(super) fn render(
+    verdict: Verdict,
+    findings: &[Finding],
+    context: &ReportContext<'_>,
+) -> Report {
+    let reports = findings.iter().map(|finding| render_finding(finding, context));
+    let mut report = match verdict {
+        Verdict::Ok => reports.fold(services::render_healthy(context), Report::merge),
+        Verdict::Impaired => {
+            let faults = findings.iter().filter(|finding| !is_informational(finding));
+            let faults: Vec<String> =
+                faults.map(|finding| render_finding(finding, context).summary).collect();
+            reports.fold(Report::new(faults.join(", and ")), Report::merge)
+        }
+        Verdict::Broken | Verdict::Waiting | Verdict::Ended | Verdict::Missing => {
+            connection::merge_reports(reports)
+        }
+    };
+    if verdict == Verdict::Broken {
+        if let Some(millis) = context.broken_for_ms.filter(|millis| *millis >= 1_000) {
+            report.summary += &format!(", for {}", Elapsed(millis));
+        }
+        report.details.extend(connection::stale_data_notice(context));
+        if context.is_dialer {
+            let command = context.local_command("retry");
+            report = report.step("After fixing it:", command, "skips the backoff");
+        }
+    }
+    report
+}
+
+/// Renders a single finding.
+fn render_finding(finding: &Finding, context: &ReportContext<'_>) -> Report {
+    match finding {
+        Finding::Rejected { .. }
+        | Finding::NoPeering { .. }
+        | Finding::ExportsNothing { .. }
+        | Finding::ExportsCritical { .. }
+        | Finding::ImportsCritical { .. }
+        | Finding::NobodyMayCall { .. } => services::render_finding(finding, context),
+        _ => connection::render_finding(finding, context),
+    }
+}
+
+/// Describes the age of imported data: `verified complete 4 s ago`, or `last heard from 4 s ago`
+/// for a peer that sends no proofs.
+fn describe_freshness(context: &ReportContext<'_>) -> Option<String> {
+    let freshness = context.freshness?;
+    let age = Elapsed(freshness.age_millis(context.now).cast_unsigned() / 1_000 * 1_000);
+    Some(match freshness {
+        Freshness::Verified { .. } => format!("verified complete {age} ago"),
+        Freshness::Heard { .. } => format!("last heard from {age} ago"),
+    })
+}
+
+/// Joins up to [`MAX_NAMES`] names with commas and appends a count of the rest.
+fn join_names<'a>(names: impl ExactSizeIterator<Item = &'a str>) -> String {
+    let more = names.len().saturating_sub(MAX_NAMES);
+    let mut text = names.take(MAX_NAMES).collect::<Vec<_>>().join(", ");
+    if more > 0 {
+        text += &format!(" and {more} more");
+    }
+    text
+}
+
+/// Formats a count with its noun: `1 service`, `2 services`.
+fn pluralize(number: usize, noun: &str) -> String {
+    let plural = if number == 1 { "" } else { "s" };
+    format!("{number} {noun}{plural}")
+}

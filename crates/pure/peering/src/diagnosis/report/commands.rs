@@ -1,0 +1,53 @@
+//! Builds shell commands for the operator to paste.
+//!
+//! Commands include their partition and namespace, because a peering or service of the same name
+//! may exist elsewhere. Arguments are shell-quoted, because some are chosen by the peer.
+
+use model::{QualifiedName, tenancy::DEFAULT};
+use state::{Store, query};
+use syntax::shell::quoted;
+
+use super::ReportContext;
+
+/// Returns a `consul peering` command for one of this cluster's peerings.
+pub fn peering_command(store: &Store, verb: &str, partition: &str, name: &str) -> String {
+    format!("consul peering {verb}{} -name {}", partition_flag(store, partition), quoted(name))
+}
+
+/// Returns a flag such as ` -partition team`. If several partitions exist, the default one is named
+/// too, because otherwise the environment or the token would select the partition.
+pub(super) fn partition_flag(store: &Store, partition: &str) -> String {
+    match store.query(&query::PartitionList).len() == 1 && partition == DEFAULT {
+        true => String::new(),
+        false => format!(" -partition {}", quoted(partition)),
+    }
+}
+
+impl ReportContext<'_> {
+    /// Returns the [`peering_command`] for this peering.
+    pub(super) fn local_command(&self, verb: &str) -> String {
+        peering_command(self.store, verb, self.partition, self.peer)
+    }
+
+    /// Returns a `consul peering` command to run on the peer. It has no `-name`, because the peer's
+    /// name for this cluster is unknown. The default partition is omitted, because the peer may not
+    /// support partitions.
+    pub(super) fn remote_command(&self, verb: &str) -> String {
+        match self.remote_partition {
+            "" | DEFAULT => format!("consul peering {verb}"),
+            partition => format!("consul peering {verb} -partition {}", quoted(partition)),
+        }
+    }
+
+    /// Returns the command that exports `service` to `peer`.
+    pub(super) fn export_command(&self, service: &QualifiedName, peer: &str) -> String {
+        let partition = partition_flag(self.store, self.partition);
+        let namespaces = query::NamespaceList { partition: self.partition.into() };
+        let namespace = match (self.store.query(&namespaces), &*service.namespace) {
+            (all, DEFAULT) if all.len() == 1 => String::new(),
+            (_, namespace) => format!(" -namespace {}", quoted(namespace)),
+        };
+        let (name, peer) = (quoted(&service.name), quoted(peer));
+        format!("consul services export{partition}{namespace} -name {name} -consumer-peers {peer}")
+    }
+}

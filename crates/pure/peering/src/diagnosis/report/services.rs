@@ -1,0 +1,203 @@
+//! Text for findings about imported and exported services.
+
+use model::QualifiedName;
+use model::peering::{
+    Finding, ServiceHealth, UnhealthyInstance, UnhealthyService, UnregisteredService,
+};
+use state::Reader;
+
+use super::{
+    MAX_NAMES, Report, ReportContext, commands::partition_flag, describe_freshness, join_names,
+    pluralize,
+};
+
+/// Renders a healthy peering. This is the most common output, so it lists the DNS names of the
+/// imported services.
+pub(super) fn render_healthy(context: &ReportContext<'_>) -> Report {
+    let (imported, exported) = (context.imported.len(), context.exported.len());
+    let counts = match (imported, exported) {
+        (0, 0) => "nothing is exported yet".to_owned(),
+        (0, _) => format!("{} exported to it", pluralize(exported, "service")),
+        (_, 0) => pluralize(imported, "service"),
+        _ => format!("{}, {exported} exported to it", pluralize(imported, "service")),
+    };
+    let all = [Some(counts), describe_freshness(context)];
+    let report = Report::new(all.into_iter().flatten().collect::<Vec<_>>().join(", "));
+    let row = |service: &ServiceHealth| {
+        let healthy = format!("{} of {} healthy", service.healthy, service.instances);
+        let location = if service.dns.is_empty() { "exported" } else { &*service.dns };
+        [service.name.to_string(), healthy, location.to_owned()]
+    };
+    let rows = context.imported.iter().take(MAX_NAMES).map(row);
+    let rows: Vec<_> = rows.chain(context.exported.iter().take(MAX_NAMES).map(row)).collect();
+    let mut report = table(&rows).into_iter().fold(report, Report::detail);
+    let omitted = imported.saturating_sub(MAX_NAMES) + exported.saturating_sub(MAX_NAMES);
+    if omitted > 0 {
+        report = report.detail(format!("and {omitted} more"));
+    }
+    report
+}
+
+pub(super) fn render_finding(finding: &Finding, context: &ReportContext<'_>) -> Report {
+    let peer = context.peer;
+    match finding {
+        Finding::Rejected { reason } => Report::new("an update was rejected".to_owned())
+            .detail(format!("{}.", reason.trim_end_matches('.')))
+            .detail("The importing cluster keeps its previous data for the rejected update."),
+        Finding::NoPeering { exported, meant: suggestion } => {
+            no_peering(context, exported, suggestion.as_deref())
+        }
+        Finding::ExportsNothing { of: total, services } => {
+            unregistered_exports(context, *total, services)
+        }
+        Finding::ExportsCritical { of: total, services } => {
+            let report =
+                Report::new(format_ratio(services.len(), *total, "export", "healthy instance"));
+            with_capped_details(services.iter().flat_map(failure_lines).collect(), report)
+        }
+        Finding::ImportsCritical { of: total, services } => {
+            let report =
+                Report::new(format_ratio(services.len(), *total, "service", "healthy instance"));
+            let rows = services.iter().map(|service| {
+                let instances = service.instances.iter();
+                let locations: Vec<String> = instances
+                    .map(|instance| format!("{} ({})", instance.node, instance.address))
+                    .collect();
+                let text = format!(
+                    "{}, critical: {}. DNS answers NXDOMAIN until one is healthy.",
+                    pluralize(locations.len(), "instance"),
+                    locations.join(", ")
+                );
+                [service.name.to_string(), text]
+            });
+            let purpose = format!("To see the cause, run this on {peer}:");
+            with_capped_details(table(&rows.collect::<Vec<_>>()), report).step(
+                &purpose,
+                context.remote_command("doctor"),
+                "",
+            )
+        }
+        Finding::NobodyMayCall { services } => Report::default().detail(format!(
+            "No intention allows a service of {peer} to call these through the mesh: {}.",
+            join_names(services.iter().map(|name| &**name))
+        )),
+        _ => Report::default(),
+    }
+}
+
+fn no_peering(
+    context: &ReportContext<'_>,
+    exported: &[model::Str],
+    suggestion: Option<&str>,
+) -> Report {
+    let names = join_names(exported.iter().map(|name| &**name));
+    let hint =
+        suggestion.map(|suggestion| format!("; did you mean {suggestion}?")).unwrap_or_default();
+    let report = Report::new(match exported.len() {
+        0 => format!("there is no such peering{hint}"),
+        1 => format!("{names} is exported to it, but there is no such peering{hint}"),
+        _ => format!("{names} are exported to it, but there is no such peering{hint}"),
+    });
+    match suggestion {
+        Some(suggestion) => {
+            with_export_steps(report, exports(context).into_iter(), suggestion, context)
+        }
+        None => report.step("To create the peering:", context.local_command("generate-token"), ""),
+    }
+}
+
+fn unregistered_exports(
+    context: &ReportContext<'_>,
+    total: usize,
+    services: &[UnregisteredService],
+) -> Report {
+    let report = Report::new(format_ratio(services.len(), total, "export", "service"));
+    let rows = services.iter().map(|service| {
+        let hint = service.meant.as_ref().map(|suggestion| format!(" Did you mean: {suggestion}?"));
+        let hint = hint.unwrap_or_default();
+        let text = format!("is exported, but not registered.{hint}");
+        [service.name.to_string(), text]
+    });
+    let report = with_capped_details(table(&rows.collect::<Vec<_>>()), report);
+    let exports = exports(context);
+    let suggestion = |service: &UnregisteredService| {
+        let name = service.meant.clone()?;
+        let typed = exports.iter().find(|export| export.to_string() == *service.name)?;
+        Some(QualifiedName { namespace: typed.namespace.clone(), name })
+    };
+    let new =
+        services.iter().filter_map(suggestion).filter(|suggestion| !exports.contains(suggestion));
+    with_export_steps(report, new, context.peer, context)
+}
+
+/// Returns the services exported to the peer. Findings hold only display names, which are
+/// ambiguous: `team/web` may itself be a service name.
+fn exports(context: &ReportContext<'_>) -> Vec<QualifiedName> {
+    Reader::new(context.store).exports_to(context.partition, context.peer)
+}
+
+/// Appends steps that export `services` and remove the wrong export. Removal needs a config edit,
+/// because `services export` only adds.
+fn with_export_steps(
+    report: Report,
+    services: impl Iterator<Item = QualifiedName>,
+    peer: &str,
+    context: &ReportContext<'_>,
+) -> Report {
+    let export =
+        |report: Report, service| report.step("", context.export_command(&service, peer), "");
+    let report = services.take(MAX_NAMES).fold(report, export);
+    let (partition, flag) = (context.partition, partition_flag(context.store, context.partition));
+    let read = format!(
+        "consul config read{flag} -kind exported-services -name {partition} > exports.json"
+    );
+    report.step("To remove a wrong name:", read, "then delete it from that file").step(
+        "",
+        format!("consul config write{flag} exports.json"),
+        "",
+    )
+}
+
+/// Formats a summary such as `1 of 3 exports has no service`.
+fn format_ratio(affected: usize, total: usize, noun: &str, missing: &str) -> String {
+    let has = if affected == 1 { "has" } else { "have" };
+    format!("{affected} of {total} {noun}s {has} no {missing}")
+}
+
+/// Returns one line per critical instance, with its failing checks.
+fn failure_lines(service: &UnhealthyService) -> Vec<String> {
+    let reason = |instance: &UnhealthyInstance| {
+        let location = format!("{} on {}", service.name, instance.node);
+        let checks: Vec<String> = instance
+            .checks
+            .iter()
+            .map(|check| match check.output.as_str() {
+                "" => format!("check \"{}\" fails", check.name),
+                output => format!("check \"{}\" fails: {output}", check.name),
+            })
+            .collect();
+        format!("{location}: {}", checks.join("; "))
+    };
+    service.instances.iter().map(reason).collect()
+}
+
+/// Appends up to [`MAX_NAMES`] lines as details, followed by a count of the rest.
+fn with_capped_details(mut lines: Vec<String>, report: Report) -> Report {
+    let more = lines.len().saturating_sub(MAX_NAMES);
+    lines.truncate(MAX_NAMES);
+    let report = lines.into_iter().fold(report, Report::detail);
+    if more == 0 { report } else { report.detail(format!("and {more} more")) }
+}
+
+/// Aligns rows in columns three spaces apart. The last column is not padded.
+fn table<const N: usize>(rows: &[[String; N]]) -> Vec<String> {
+    let width = |column: usize| {
+        rows.iter().filter_map(|row| row.get(column)).map(|cell| cell.chars().count()).max()
+    };
+    let widths: Vec<usize> = (0..N).map(|column| width(column).unwrap_or_default()).collect();
+    let line = |row: &[String; N]| {
+        let cells = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:<width$}"));
+        cells.collect::<Vec<_>>().join("   ").trim_end().to_owned()
+    };
+    rows.iter().map(line).collect()
+}

@@ -1,0 +1,206 @@
+//! Service-level findings for a connected peering: exports without a registered service, services
+//! without a healthy instance, and services that no intention lets the peer call.
+
+use std::collections::BTreeMap;
+
+use model::{
+    CheckServiceNode, CheckStatus, HealthCheck, QualifiedName, Scope, Str, Tenancy,
+    catalog::{CONSUL, SIDECAR_SUFFIX},
+    intention::{PeerIntentions, Service},
+    peering::{
+        FailingCheck, Finding, ServiceHealth, UnhealthyInstance, UnhealthyService,
+        UnregisteredService,
+    },
+    tenancy::{ALL_NAMESPACES, DEFAULT},
+};
+use state::{Reader, query};
+use syntax::spelling::closest;
+
+use super::DiagnosisInput;
+
+/// Maximum number of critical instances reported per service.
+const MAX_INSTANCES: usize = 5;
+/// Maximum length of reported check output, in characters.
+const MAX_OUTPUT_CHARS: usize = 200;
+
+type Instances = BTreeMap<QualifiedName, Vec<CheckServiceNode>>;
+
+/// Returns the health and DNS name of each service imported from the peer.
+pub(super) fn imported(reader: &Reader<'_>, input: &DiagnosisInput<'_>) -> Vec<ServiceHealth> {
+    let peer = &input.row.peering.name;
+    let with_dns_name = |(name, instances): (&QualifiedName, &Vec<CheckServiceNode>)| {
+        let namespace = match &*name.namespace {
+            DEFAULT => String::new(),
+            namespace => format!("{namespace}.ns."),
+        };
+        let dns = format!("{}.service.{namespace}{peer}.peer.{}", name.name, input.domain);
+        service_health(name, instances, dns.into())
+    };
+    all_imported(reader, input).iter().map(with_dns_name).collect()
+}
+
+/// Returns the health of each service exported to the peer.
+pub(super) fn exported(reader: &Reader<'_>, input: &DiagnosisInput<'_>) -> Vec<ServiceHealth> {
+    let all = all_exported(reader, input);
+    all.iter().map(|(name, instances)| service_health(name, instances, Str::default())).collect()
+}
+
+/// Returns the service-level findings for a peering whose connection is healthy.
+pub(super) fn findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>) -> Vec<Finding> {
+    let (imported, exported) = (all_imported(reader, input), all_exported(reader, input));
+    let trouble = input.row.live.as_ref().and_then(|live| live.trouble.clone());
+    let rejected = trouble.map(|reason| Finding::Rejected { reason });
+    let critical = |all: &Instances| -> Vec<UnhealthyService> {
+        let critical = all.iter().filter(|(_, instances)| instances.iter().all(is_critical));
+        let critical = critical.filter(|(_, instances)| !instances.is_empty());
+        critical.map(|(name, instances)| describe_critical(name, instances)).collect()
+    };
+    let non_empty =
+        |services: Vec<UnhealthyService>,
+         finding: fn(usize, Vec<UnhealthyService>) -> Finding,
+         total| { (!services.is_empty()).then(|| finding(total, services)) };
+    rejected
+        .into_iter()
+        .chain(unregistered_exports(reader, input, &exported))
+        .chain(non_empty(
+            critical(&exported),
+            |total, services| Finding::ExportsCritical { of: total, services },
+            exported.len(),
+        ))
+        .chain(non_empty(
+            critical(&imported),
+            |total, services| Finding::ImportsCritical { of: total, services },
+            imported.len(),
+        ))
+        .chain(denied_exports(reader, input, &exported))
+        .collect()
+}
+
+fn all_imported(reader: &Reader<'_>, input: &DiagnosisInput<'_>) -> Instances {
+    let peering = &input.row.peering;
+    let query = query::ImportedInstances {
+        partition: peering.partition.clone(),
+        namespace: ALL_NAMESPACES.into(),
+        peer: peering.name.clone(),
+    };
+    let Some(instances) = reader.query(&query) else { return Instances::new() };
+    let mut all = Instances::new();
+    for instance in instances.into_iter().filter(|one| one.service.kind.is_empty()) {
+        let service = &instance.service;
+        let (namespace, name) = (service.namespace.clone(), service.service.clone());
+        all.entry(QualifiedName { namespace, name }).or_default().push(instance);
+    }
+    all
+}
+
+fn all_exported(reader: &Reader<'_>, input: &DiagnosisInput<'_>) -> Instances {
+    let peering = &input.row.peering;
+    let names = reader.exports_to(&peering.partition, &peering.name).into_iter();
+    let with_instances = |name: QualifiedName| {
+        let instances = reader.exported_instances(&peering.partition, &name);
+        (name, instances)
+    };
+    names.map(with_instances).collect()
+}
+
+fn service_health(name: &QualifiedName, instances: &[CheckServiceNode], dns: Str) -> ServiceHealth {
+    ServiceHealth {
+        name: display_name(name),
+        healthy: instances.iter().filter(|instance| !is_critical(instance)).count(),
+        instances: instances.len(),
+        dns,
+    }
+}
+
+fn display_name(name: &QualifiedName) -> Str {
+    match &*name.namespace {
+        DEFAULT => name.name.clone(),
+        namespace => format!("{namespace}/{}", name.name).into(),
+    }
+}
+
+/// Returns `true` if the instance is excluded from DNS answers.
+fn is_critical(instance: &CheckServiceNode) -> bool {
+    instance.status() >= CheckStatus::Critical
+}
+
+fn describe_critical(name: &QualifiedName, instances: &[CheckServiceNode]) -> UnhealthyService {
+    let instance = |instance: &CheckServiceNode| {
+        let (node, service) = (&instance.node, &instance.service);
+        let host = if service.address.is_empty() { &node.address } else { &service.address };
+        let critical = |check: &&std::sync::Arc<HealthCheck>| {
+            CheckStatus::parse(&check.status).is_none_or(|status| status >= CheckStatus::Critical)
+        };
+        let failing = instance.checks.iter().filter(critical);
+        UnhealthyInstance {
+            node: node.node.clone(),
+            address: match host.contains(':') {
+                true => format!("[{host}]:{}", service.port),
+                false => format!("{host}:{}", service.port),
+            }
+            .into(),
+            checks: failing.map(|check| failing_check(check)).collect(),
+        }
+    };
+    UnhealthyService {
+        name: display_name(name),
+        instances: instances.iter().take(MAX_INSTANCES).map(instance).collect(),
+    }
+}
+
+fn failing_check(check: &HealthCheck) -> FailingCheck {
+    let first = check.output.lines().map(str::trim).find(|line| !line.is_empty());
+    let visible = |c: &char| !c.is_control();
+    let output = first.unwrap_or_default().chars().filter(visible).take(MAX_OUTPUT_CHARS).collect();
+    let name = if check.name.is_empty() { &check.check_id } else { &check.name };
+    FailingCheck { name: name.clone(), output }
+}
+
+/// Finds exported services that have no registered instance.
+fn unregistered_exports(
+    reader: &Reader<'_>,
+    input: &DiagnosisInput<'_>,
+    exported: &Instances,
+) -> Option<Finding> {
+    let unregistered = exported.iter().filter(|(_, instances)| instances.is_empty());
+    let misnamed = |(name, _): (&QualifiedName, &Vec<CheckServiceNode>)| {
+        let (scope, namespace) =
+            (Scope::local(&input.row.peering.partition), name.namespace.clone());
+        let registered = reader.query(&query::ServiceList { scope, namespace });
+        let candidates = registered.keys().map(|name| &**name);
+        let candidates =
+            candidates.filter(|name| *name != CONSUL && !name.ends_with(SIDECAR_SUFFIX));
+        UnregisteredService {
+            name: display_name(name),
+            meant: closest(&name.name, candidates).map(Str::from),
+        }
+    };
+    let services: Vec<UnregisteredService> = unregistered.map(misnamed).collect();
+    (!services.is_empty()).then_some(Finding::ExportsNothing { of: exported.len(), services })
+}
+
+/// Finds exported mesh services that no intention allows any of this peer's services to call.
+fn denied_exports(
+    reader: &Reader<'_>,
+    input: &DiagnosisInput<'_>,
+    exported: &Instances,
+) -> Option<Finding> {
+    let peering = &input.row.peering;
+    let names = exported.keys().filter(|name| reader.has_proxy(&peering.partition, name));
+    let names: Vec<QualifiedName> = names.cloned().collect();
+    if input.default_allow || names.is_empty() {
+        return None;
+    }
+    let tenancy =
+        Tenancy { partition: peering.partition.clone(), namespace: ALL_NAMESPACES.into() };
+    let query =
+        query::ConfigEntryList { tenancy: tenancy.clone(), kind: "service-intentions".into() };
+    let entries = reader.query(&query);
+    let admitted = PeerIntentions::new(entries.iter().map(|entry| &**entry), &peering.name);
+    let is_denied = |name: &&QualifiedName| {
+        let tenancy = Tenancy { namespace: name.namespace.clone(), ..tenancy.clone() };
+        admitted.for_destination(&Service { name: name.name.clone(), tenancy }).is_empty()
+    };
+    let services: Vec<Str> = names.iter().filter(is_denied).map(display_name).collect();
+    (!services.is_empty()).then_some(Finding::NobodyMayCall { services })
+}

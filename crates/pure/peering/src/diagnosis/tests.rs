@@ -1,0 +1,406 @@
+//! Checks that each fault is named in the summary and that the suggested commands can be pasted
+//! into a shell.
+
+use std::sync::Arc;
+
+use model::peering::Live;
+use serde_json::{Value, json};
+use state::{Command, Envelope, FORMAT, Reply, RequestId, query};
+
+use super::*;
+
+/// 2026-12-18T15:58:00Z
+const NOW: u64 = 1_797_609_480_000;
+const ADDRESS: &str = "10.9.0.1:8503";
+const EXPORT_WEB_INSTEAD: [&str; 3] = [
+    "consul services export -name web -consumer-peers cluster-b",
+    "consul config read -kind exported-services -name default > exports.json",
+    "consul config write exports.json",
+];
+
+/// A cluster that dials `cluster-a` and is dialed by `cluster-b`.
+struct Fixture {
+    store: Store,
+}
+
+impl Fixture {
+    fn new() -> Self {
+        let mut fixture = Self { store: Store::default() };
+        let dialer = json!({
+            "ID": "a", "Name": "cluster-a", "State": "ESTABLISHING", "PeerID": "far",
+            "PeerServerAddresses": [ADDRESS],
+        });
+        fixture
+            .apply(&json!({"PeeringEstablish": {"peering": {"peering": dialer}, "active": "s"}}));
+        let acceptor = json!({"ID": "b", "Name": "cluster-b", "State": "PENDING"});
+        fixture.apply(
+            &json!({"PeeringGenerate": {"peering": {"peering": acceptor}, "establishment": "t"}}),
+        );
+        fixture
+    }
+
+    fn apply(&mut self, command: &Value) -> Reply {
+        let index = self.store.index() + 1;
+        let command: Command = serde_json::from_value(command.clone()).unwrap();
+        let request_id = RequestId(index, 1);
+        let envelope = Envelope { format: FORMAT, now: NOW, request_id, command };
+        let reply = self.store.apply(index, &envelope).reply;
+        assert!(!matches!(reply, Reply::Rejected(_)), "{reply:?}");
+        reply
+    }
+
+    /// Imports a service with one instance from `cluster-a`.
+    fn import(&mut self, name: &str, status: &str) {
+        let Reply::Index(epoch) = self.apply(&json!({"ImportBegin": {"id": "a"}})) else {
+            panic!()
+        };
+        let instance =
+            json!({"Node": node(), "Service": service(name), "Checks": [check(name, status, "")]});
+        let service = json!({"namespace": "default", "name": name, "instances": [instance]});
+        self.apply(&json!({"ReplaceImported": {"id": "a", "epoch": epoch, "services": [service]}}));
+    }
+
+    fn register(&mut self, name: &str, status: &str, output: &str) {
+        self.apply(&json!({"Register": {
+            "scope": {"partition": "default", "peer": ""}, "node": node(),
+            "service": service(name), "checks": [check(name, status, output)],
+        }}));
+    }
+
+    fn export(&mut self, names: &[&str]) {
+        let names: Vec<_> = names.iter().map(|name| ("default", *name)).collect();
+        self.export_to("cluster-b", &names);
+    }
+
+    /// Exports `names`, given as (namespace, service) pairs, to `peer`.
+    fn export_to(&mut self, peer: &str, names: &[(&str, &str)]) {
+        let export = |(namespace, name): &(&str, &str)| {
+            let consumers = json!([{"Peer": peer}]);
+            json!({"Name": name, "Namespace": namespace, "Consumers": consumers})
+        };
+        let services: Vec<Value> = names.iter().map(export).collect();
+        let entry = json!({"Kind": "exported-services", "Name": "default", "Services": services});
+        let tenancy = json!({"partition": "default", "namespace": "default"});
+        self.apply(&json!({"ConfigPut": {"tenancy": tenancy, "entry": entry}}));
+    }
+
+    fn diagnose(&self, peer: &str, state: PeeringState, probe: ConnectionProbe) -> Diagnosis {
+        self.diagnose_with(peer, state, probe, None)
+    }
+
+    fn diagnose_with(
+        &self,
+        peer: &str,
+        state: PeeringState,
+        probe: ConnectionProbe,
+        trouble: Option<&str>,
+    ) -> Diagnosis {
+        let query = query::PeeringGet { partition: "default".into(), name: peer.into() };
+        let Some(row) = self.store.query(&query) else { panic!("{peer}") };
+        let mut row = Arc::unwrap_or_clone(row);
+        row.peering.state = state;
+        let ago = |seconds: u64| Timestamp::from_millis(NOW - seconds * 1_000);
+        let seconds = if probe == ConnectionProbe::Responsive { 4 } else { 166 };
+        row.live = Some(Live {
+            freshness: Some(Freshness::Verified { at: ago(seconds), index: 9 }),
+            broken_since: (probe != ConnectionProbe::Responsive).then(|| ago(151)),
+            trouble: trouble.map(str::to_owned),
+            ..Live::default()
+        });
+        diagnose(&DiagnosisInput {
+            store: &self.store,
+            row: &row,
+            probe,
+            address_problems: vec!["the token names 127.0.0.1:8503 only".to_owned()],
+            local_name: "dc2",
+            domain: "consul",
+            default_allow: false,
+            now: Timestamp::from_millis(NOW),
+        })
+    }
+
+    fn dial_failed(&self, cause: Finding) -> Diagnosis {
+        self.diagnose("cluster-a", PeeringState::Failing, ConnectionProbe::DialFailed(vec![cause]))
+    }
+}
+
+fn node() -> Value {
+    json!({"Node": "vm", "Address": "10.9.0.1"})
+}
+
+fn service(name: &str) -> Value {
+    json!({"ID": name, "Service": name, "Port": 8080})
+}
+
+fn check(name: &str, status: &str, output: &str) -> Value {
+    json!({
+        "Node": "vm", "CheckID": format!("service:{name}"), "Name": format!("Service '{name}' check"),
+        "Status": status, "Output": output, "ServiceID": name, "ServiceName": name,
+    })
+}
+
+fn commands(diagnosis: &Diagnosis) -> Vec<&str> {
+    diagnosis.steps.iter().map(|step| step.command.as_str()).collect()
+}
+
+#[test]
+fn distinguishes_connection_refused_from_timeout() {
+    let mut fixture = Fixture::new();
+    fixture.import("web", "passing");
+    let diagnosis = fixture.dial_failed(Finding::NobodyListens { address: ADDRESS.into() });
+    assert_eq!(
+        (diagnosis.verdict, diagnosis.summary.as_str()),
+        (
+            Verdict::Broken,
+            "nothing is listening at 10.9.0.1:8503 (connection refused), for 2 min 31 s"
+        )
+    );
+    assert_eq!(
+        diagnosis.details[1],
+        "Until it reconnects, 1 service is served as it was 2 min 46 s ago: web."
+    );
+    assert_eq!(
+        commands(&diagnosis),
+        [
+            "consul members",
+            "addresses { grpc_tls = \"10.9.0.1\" }",
+            "consul peering retry -name cluster-a"
+        ]
+    );
+    let both = [ADDRESS, "10.9.0.1:8502"]
+        .map(|address| Finding::NobodyListens { address: address.into() })
+        .to_vec();
+    let both =
+        fixture.diagnose("cluster-a", PeeringState::Failing, ConnectionProbe::DialFailed(both));
+    assert_eq!(both.summary, diagnosis.summary);
+    assert_eq!(
+        both.details[1],
+        "Also, nothing is listening at 10.9.0.1:8502 (connection refused)."
+    );
+    assert_eq!(both.details.len(), diagnosis.details.len() + 1, "{both:?}");
+    let diagnosis = fixture.dial_failed(Finding::NoAnswer { address: ADDRESS.into() });
+    assert_eq!(diagnosis.summary, "no response from 10.9.0.1:8503, for 2 min 31 s");
+    assert!(diagnosis.details[0].contains("a firewall between the clusters drops the packets"));
+    assert!(commands(&diagnosis).contains(&"nc -vz -w 5 10.9.0.1 8503"));
+}
+
+#[test]
+fn clock_skew_reports_both_times() {
+    let (begins, here) = (NOW + 172_709_000, NOW);
+    let diagnosis = Fixture::new().dial_failed(Finding::ClocksDiffer {
+        address: ADDRESS.into(),
+        begins: Timestamp::from_millis(begins),
+        here: Timestamp::from_millis(here),
+    });
+    assert_eq!(diagnosis.summary, "the clocks differ by about 2 days, for 2 min 31 s");
+    assert_eq!(
+        diagnosis.details[0],
+        "The certificate of 10.9.0.1:8503 is not valid before 2026-12-20 15:56 UTC; the local time is 2026-12-18 15:58 UTC."
+    );
+    assert_eq!(commands(&diagnosis)[0], "timedatectl");
+}
+
+#[test]
+fn remotely_deleted_peering_suggests_delete_or_reestablish() {
+    let mut fixture = Fixture::new();
+    fixture.import("web", "passing");
+    let text = "initial subscription for unknown PeerID: 60a1";
+    let diagnosis = fixture.dial_failed(classify_rejection(ADDRESS, text));
+    assert_eq!(
+        (diagnosis.verdict, diagnosis.summary.as_str()),
+        (Verdict::Ended, "cluster-a no longer recognizes this peering")
+    );
+    assert!(
+        diagnosis
+            .details
+            .contains(&"Services imported from it are still served here: web.".to_owned())
+    );
+    let remedies = [
+        "consul peering delete -name cluster-a",
+        "consul peering generate-token -name dc2 > token",
+        "consul peering establish -name cluster-a -peering-token @token",
+    ];
+    assert_eq!(commands(&diagnosis), remedies);
+    let diagnosis =
+        fixture.diagnose("cluster-a", PeeringState::Terminated, ConnectionProbe::AwaitingDialer);
+    assert_eq!(
+        (diagnosis.verdict, diagnosis.summary.as_str()),
+        (Verdict::Ended, "cluster-a has deleted this peering")
+    );
+    assert_eq!(commands(&diagnosis), remedies);
+}
+
+#[test]
+fn classifies_stream_rejections() {
+    let address: Str = ADDRESS.into();
+    let superseded = Finding::Superseded { address: address.clone() };
+    assert_eq!(classify_rejection(ADDRESS, "invalid peering stream secret"), superseded);
+    let reason = "peering must be enabled to use this endpoint".to_owned();
+    let rejected = Finding::Refused { address, reason: reason.clone() };
+    assert_eq!(classify_rejection(ADDRESS, &reason), rejected);
+}
+
+#[test]
+fn unregistered_export_suggests_closest_service() {
+    let mut fixture = Fixture::new();
+    fixture.register("web", "passing", "");
+    fixture.export(&["weeb"]);
+    let diagnosis =
+        fixture.diagnose("cluster-b", PeeringState::Active, ConnectionProbe::Responsive);
+    assert_eq!(
+        (diagnosis.verdict, diagnosis.summary.as_str()),
+        (Verdict::Impaired, "1 of 1 exports has no service")
+    );
+    assert_eq!(diagnosis.details, ["weeb   is exported, but not registered. Did you mean: web?"]);
+    assert_eq!(commands(&diagnosis), EXPORT_WEB_INSTEAD);
+}
+
+#[test]
+fn critical_service_shows_check_output_only_on_exporter() {
+    let mut fixture = Fixture::new();
+    fixture.register("web", "critical", "\nconnection refused at 127.0.0.1:8080\nmore");
+    fixture.register("api", "warning", "");
+    fixture.export(&["web", "api"]);
+    let diagnosis =
+        fixture.diagnose("cluster-b", PeeringState::Active, ConnectionProbe::Responsive);
+    assert_eq!(diagnosis.summary, "1 of 2 exports has no healthy instance");
+    assert_eq!(
+        diagnosis.details,
+        ["web on vm: check \"Service 'web' check\" fails: connection refused at 127.0.0.1:8080"]
+    );
+    fixture.import("web", "critical");
+    let diagnosis =
+        fixture.diagnose("cluster-a", PeeringState::Active, ConnectionProbe::Responsive);
+    assert_eq!(diagnosis.summary, "1 of 1 services has no healthy instance");
+    assert_eq!(
+        diagnosis.details,
+        [
+            "web   1 instance, critical: vm (10.9.0.1:8080). DNS answers NXDOMAIN until one is healthy."
+        ]
+    );
+    assert_eq!(diagnosis.steps[0].purpose, "To see the cause, run this on cluster-a:");
+}
+
+#[test]
+fn healthy_peering_lists_dns_names() {
+    let mut fixture = Fixture::new();
+    fixture.import("web", "passing");
+    let diagnosis =
+        fixture.diagnose("cluster-a", PeeringState::Active, ConnectionProbe::Responsive);
+    assert_eq!(
+        (diagnosis.verdict, diagnosis.summary.as_str()),
+        (Verdict::Ok, "1 service, verified complete 4 s ago")
+    );
+    assert_eq!(diagnosis.details, ["web   1 of 1 healthy   web.service.cluster-a.peer.consul"]);
+    assert!(diagnosis.steps.is_empty() && diagnosis.findings.is_empty());
+    let rejected = Some("import refused: too many");
+    let diagnosis = fixture.diagnose_with(
+        "cluster-a",
+        PeeringState::Active,
+        ConnectionProbe::Responsive,
+        rejected,
+    );
+    assert_eq!(diagnosis.summary, "an update was rejected");
+    assert_eq!(diagnosis.details[0], "import refused: too many.");
+}
+
+#[test]
+fn acceptor_refers_to_dialer_for_cause() {
+    let fixture = Fixture::new();
+    let diagnosis =
+        fixture.diagnose("cluster-b", PeeringState::Failing, ConnectionProbe::AwaitingDialer);
+    assert_eq!(diagnosis.summary, "cluster-b is not connected, for 2 min 31 s");
+    assert_eq!(diagnosis.steps[0].purpose, "On cluster-b:");
+    let diagnosis =
+        fixture.diagnose("cluster-b", PeeringState::Pending, ConnectionProbe::AwaitingDialer);
+    assert_eq!(diagnosis.verdict, Verdict::Waiting);
+    assert_eq!(
+        commands(&diagnosis),
+        [
+            "consul peering establish -name dc2 -peering-token @token",
+            "consul peering generate-token -name cluster-b"
+        ]
+    );
+    assert!(diagnosis.details[0].contains("127.0.0.1:8503 only"));
+}
+
+#[test]
+fn export_to_unknown_peer_is_reported_missing() {
+    let peerings = [Str::from("cluster-b")];
+    let mut fixture = Fixture::new();
+    fixture.export_to("clustr-b", &[("default", "web")]);
+    let diagnosis =
+        diagnose_unknown_peer(&fixture.store, &"default".into(), &"clustr-b".into(), &peerings);
+    assert_eq!(
+        (diagnosis.verdict, diagnosis.summary.as_str()),
+        (
+            Verdict::Missing,
+            "web is exported to it, but there is no such peering; did you mean cluster-b?"
+        )
+    );
+    assert_eq!(commands(&diagnosis), EXPORT_WEB_INSTEAD);
+    let diagnosis =
+        diagnose_unknown_peer(&fixture.store, &"default".into(), &"elsewhere".into(), &peerings);
+    assert_eq!(diagnosis.summary, "there is no such peering");
+}
+
+/// Without `-partition`, the first command would delete the default partition's peering of the same
+/// name.
+#[test]
+fn commands_include_partition_of_each_side() {
+    let row = json!({"peering": {
+        "ID": "c", "Name": "cluster-a", "Partition": "team", "State": "TERMINATED",
+        "Remote": {"Partition": "far; away", "Datacenter": "dc1"},
+    }});
+    let diagnosis = diagnose(&DiagnosisInput {
+        store: &Fixture::new().store,
+        row: &serde_json::from_value(row).unwrap(),
+        probe: ConnectionProbe::AwaitingDialer,
+        address_problems: Vec::new(),
+        local_name: "dc2",
+        domain: "consul",
+        default_allow: false,
+        now: Timestamp::from_millis(NOW),
+    });
+    let remedies = [
+        "consul peering delete -partition team -name cluster-a",
+        "consul peering generate-token -partition 'far; away' -name dc2 > token",
+        "consul peering establish -partition team -name cluster-a -peering-token @token",
+    ];
+    assert_eq!(commands(&diagnosis), remedies);
+}
+
+#[test]
+fn export_command_uses_correct_namespace() {
+    let mut fixture = Fixture::new();
+    let shop = json!({"Name": "shop", "Partition": "default", "ModifyIndex": 0});
+    fixture.apply(&json!({"NamespacePut": {"namespace": shop}}));
+    fixture.export_to("clusterb", &[("default", "shop/db"), ("shop", "my web")]);
+    let diagnosis = diagnose_unknown_peer(
+        &fixture.store,
+        &"default".into(),
+        &"clusterb".into(),
+        &["cluster-b".into()],
+    );
+    let exports = [
+        "consul services export -namespace default -name shop/db -consumer-peers cluster-b",
+        "consul services export -namespace shop -name 'my web' -consumer-peers cluster-b",
+    ];
+    assert_eq!(commands(&diagnosis)[..2], exports);
+}
+
+#[test]
+fn commands_name_default_partition_when_others_exist() {
+    let mut fixture = Fixture::new();
+    fixture.apply(&json!({"PartitionPut": {"partition": {"Name": "team", "ModifyIndex": 0}}}));
+    let diagnosis =
+        fixture.diagnose("cluster-a", PeeringState::Terminated, ConnectionProbe::AwaitingDialer);
+    assert_eq!(commands(&diagnosis)[0], "consul peering delete -partition default -name cluster-a");
+}
+
+#[test]
+fn commands_quote_peer_supplied_address() {
+    let (address, reason) = ("a;$(b):8503".into(), "unknown".into());
+    let diagnosis = Fixture::new().dial_failed(Finding::NoSuchHost { address, reason });
+    assert_eq!(commands(&diagnosis)[0], "getent hosts 'a;$(b)'");
+}

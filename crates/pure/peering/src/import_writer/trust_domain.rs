@@ -1,0 +1,135 @@
+//! Detects trust bundles that claim another cluster's trust domain. Storing one would let the peer
+//! impersonate that cluster's services.
+
+use model::{Str, peering::TrustBundle, tenancy::default_name};
+use state::{Reader, Store, query};
+
+/// A claim on a trust domain that belongs to this cluster or to another peer.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum TrustDomainConflict {
+    #[error("trust domain {0:?} belongs to this cluster and cannot be claimed by a peer")]
+    LocalCluster(Str),
+    #[error("peer {peer:?} already uses trust domain {trust_domain:?}")]
+    Peer { peer: Str, trust_domain: Str },
+}
+
+/// Returns the conflict, if any, that `bundle` would cause when stored for the peering `id`.
+pub(super) fn find_conflict(
+    bundle: &TrustBundle,
+    id: &str,
+    store: &Store,
+) -> Option<TrustDomainConflict> {
+    let trust_domain = &bundle.trust_domain;
+    let claimed = |domain: &str| domain.eq_ignore_ascii_case(trust_domain);
+    if let Some(ca) = store.ca_state().filter(|ca| claimed(&ca.trust_domain())) {
+        // Two partitions of the same cluster may peer with each other.
+        let is_local_root = |pem: &String| ca.roots.iter().any(|root| root.root_cert == *pem);
+        return (!bundle.root_pems.iter().all(is_local_root))
+            .then(|| TrustDomainConflict::LocalCluster(trust_domain.clone()));
+    }
+    // Peers are scoped to a partition, so two local partitions may peer with the same cluster.
+    let local_partition = store.peering_with_id(id).map(|row| row.peering.partition.clone());
+    let local_partition = local_partition.unwrap_or_else(default_name);
+    let others = store.all_peerings();
+    let others = others
+        .iter()
+        .map(|row| &row.peering)
+        .filter(|peering| peering.partition == local_partition);
+    others.filter(|peering| &*peering.id != id && peering.state.is_live()).find_map(|peering| {
+        let (partition, peer) = (peering.partition.clone(), peering.name.clone());
+        let query = query::TrustBundleGet { partition, peer };
+        let other = Reader::new(store).query(&query)?;
+        let is_conflict = claimed(&other.trust_domain) && !share_a_root(bundle, &other);
+        let (peer, trust_domain) = (peering.name.clone(), trust_domain.clone());
+        is_conflict.then_some(TrustDomainConflict::Peer { peer, trust_domain })
+    })
+}
+
+/// Returns `true` if the bundles share a root. A cluster sends the same roots on all its peerings,
+/// but a new root may arrive on one of them first.
+fn share_a_root(bundle: &TrustBundle, other: &TrustBundle) -> bool {
+    bundle.root_pems.iter().any(|root| other.root_pems.contains(root))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+    use state::{Command, Envelope, FORMAT, Reply, RequestId};
+
+    use super::*;
+
+    fn apply(store: &mut Store, command: &Value) -> Reply {
+        let index = store.index() + 1;
+        let command: Command = serde_json::from_value(command.clone()).unwrap();
+        let envelope =
+            Envelope { format: FORMAT, now: index, request_id: RequestId(index, 1), command };
+        let reply = store.apply(index, &envelope).reply;
+        assert!(!matches!(reply, Reply::Rejected(_)), "{reply:?}");
+        reply
+    }
+
+    fn bundle(domain: &str, partition: &str, roots: &[&str]) -> TrustBundle {
+        TrustBundle {
+            trust_domain: domain.into(),
+            exported_partition: partition.into(),
+            root_pems: roots.iter().map(|root| (*root).to_owned()).collect(),
+            ..TrustBundle::default()
+        }
+    }
+
+    /// Returns the store of cluster `home`, which has the peer `east`.
+    fn store() -> Store {
+        let mut store = Store::default();
+        let root = json!({
+            "ID": "r", "Name": "r", "SerialNumber": 8, "SigningKeyID": "cc", "ExternalTrustDomain": "home",
+            "NotBefore": "2026-01-02T03:04:05Z", "NotAfter": "2036-01-02T03:04:05Z", "RootCert": "h",
+            "IntermediateCerts": null, "Active": true, "PrivateKeyType": "ec", "PrivateKeyBits": 256,
+        });
+        apply(
+            &mut store,
+            &json!({"CaInitialise": {"cluster_id": "home", "roots": [root], "private_key": "k"}}),
+        );
+        let row = json!({"ID": "e", "Name": "east", "Partition": "default", "State": "PENDING"});
+        let peering = json!({"peering": {"peering": row}, "establishment": "none"});
+        apply(&mut store, &json!({"PeeringGenerate": peering}));
+        let begun = apply(&mut store, &json!({"ImportBegin": {"id": "e"}}));
+        let Reply::Index(epoch) = begun else { panic!("{begun:?}") };
+        let east = serde_json::to_value(bundle("east.consul", "", &["e"])).unwrap();
+        apply(&mut store, &json!({"TrustBundlePut": {"id": "e", "epoch": epoch, "bundle": east}}));
+        store
+    }
+
+    #[test]
+    fn rejects_claim_on_local_or_other_peer_trust_domain() {
+        let mut store = store();
+        let conflict_message = |store: &Store, bundle: TrustBundle| {
+            find_conflict(&bundle, "other", store).map(|conflict| conflict.to_string())
+        };
+        let local_error = conflict_message(&store, bundle("HOME.consul", "", &["h", "x"])).unwrap();
+        assert!(local_error.contains("belongs to this cluster"), "{local_error}");
+        let peer_error = conflict_message(&store, bundle("East.consul", "", &["x"])).unwrap();
+        assert!(peer_error.starts_with("peer \"east\" already uses"), "{peer_error}");
+        assert!(conflict_message(&store, bundle("east.consul", "team", &["x"])).is_some());
+        assert_eq!(conflict_message(&store, bundle("west.consul", "", &["w"])), None);
+        assert_eq!(
+            find_conflict(&bundle("east.consul", "", &["new"]), "e", &store),
+            None,
+            "a peer may replace its own roots"
+        );
+
+        // The same cluster, peered with another local partition.
+        apply(&mut store, &json!({"PartitionPut": {"partition": {"Name": "red"}, "create": true}}));
+        let row = json!({"ID": "r", "Name": "east", "Partition": "red", "State": "PENDING"});
+        let peering = json!({"peering": {"peering": row}, "establishment": "none"});
+        apply(&mut store, &json!({"PeeringGenerate": peering}));
+        assert_eq!(find_conflict(&bundle("east.consul", "", &["e"]), "r", &store), None);
+
+        // Allowed: the same clusters again, their other partitions, and the domain of a deleted
+        // peering.
+        assert_eq!(conflict_message(&store, bundle("east.consul", "", &["e"])), None);
+        assert_eq!(conflict_message(&store, bundle("east.consul", "team", &["e", "new"])), None);
+        assert_eq!(conflict_message(&store, bundle("home.consul", "team", &["h"])), None);
+        apply(&mut store, &json!({"PeeringDelete": {"partition": "default", "name": "east"}}));
+        assert_eq!(conflict_message(&store, bundle("east.consul", "", &["x"])), None);
+    }
+}

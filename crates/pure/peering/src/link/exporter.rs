@@ -1,0 +1,536 @@
+//! Exporting half of a link (docs/internals/peering-protocol.md, "What an exporter sends").
+//!
+//! The queue holds resource keys, not payloads. A payload is built from the latest data only when
+//! it can be sent, so a service that changes a hundred times within a round trip costs one frame. A
+//! digest of the last payload sent for each key suppresses duplicates and feeds the proofs.
+
+use std::collections::BTreeSet;
+
+use model::{CheckServiceNode, Str, catalog::SIDECAR_SUFFIX};
+use wire::peering::{PeeringServerAddresses, PeeringTrustBundle};
+use wire::peerstream::replication_message::{Abilities, Oversized, Proof, Response};
+use wire::peerstream::{ExportedService, Operation};
+use wire::{Any, Message};
+
+use super::event::ExportsChanged;
+use super::export_list::{ExportList, ListRefresh};
+use super::oversized;
+use super::queue::{Queue, ResourceKey};
+use super::status::LinkStatus;
+use super::window::Window;
+use crate::export::{ProxyPlan, flatten_namespace, proxy_payload, service_payload};
+use crate::identity::{proxy_name, wire_tenancy_name};
+use crate::proof::{self, Digest, DigestSet, digest};
+use crate::{ExportSource, Resource};
+
+/// Maximum size of a response, in bytes: the limit of Consul 1.14.2 and later, minus framing. A
+/// larger response would end the stream on every attempt, so it is reported instead of sent.
+pub(super) const MAX_FRAME_BYTES: usize = 8 * 1024 * 1024 - 16;
+
+#[derive(Debug, Default)]
+pub(super) struct Exporter {
+    subscriptions: BTreeSet<Resource>,
+    /// `true` if the peer supports namespaces.
+    supports_namespaces: bool,
+    /// `true` if the peer supports proofs.
+    wants_proofs: bool,
+    /// `true` if something was sent since the last proof, or the peer requested one.
+    proof_due: bool,
+    /// `true` if the peer requested a proof and no heartbeat has been sent since.
+    proof_requested: bool,
+    /// Oversized resources reported in the last heartbeat.
+    reported: Vec<Oversized>,
+    /// Highest proof request number received from the peer.
+    last_proof_request: u64,
+    /// Store index up to which all changes are queued, in flight or sent.
+    index: u64,
+    last_nonce: u64,
+    queue: Queue,
+    window: Window,
+    /// Resources that changed while their previous payload was in flight. They are requeued once it
+    /// is ACKed or NACKed.
+    deferred: BTreeSet<ResourceKey>,
+    /// Window space needed by the front of the queue, in bytes, if it did not fit.
+    blocked_bytes: Option<usize>,
+    list: ExportList,
+    /// Services whose proxy withdrawal the peer rejected. Retried when the list is next refreshed.
+    rejected_withdrawals: BTreeSet<Str>,
+    gateways_are_stale: bool,
+    gateways: Option<Vec<CheckServiceNode>>,
+    /// Digest of the last payload sent for each resource. `None` if the peer's copy is unknown, as
+    /// after a NACK, which allows the same payload to be resent.
+    sent: DigestSet<ResourceKey>,
+}
+
+/// An encoded resource, ready to be wrapped in a response.
+struct ResourcePayload {
+    resource: Resource,
+    id: String,
+    value: Vec<u8>,
+}
+
+impl Exporter {
+    pub(super) const fn subscriptions(&self) -> &BTreeSet<Resource> {
+        &self.subscriptions
+    }
+
+    /// Handles a subscription by scheduling all resources of its type. The list and the proxies are
+    /// sent with the services; subscribing to the list alone yields nothing.
+    pub(super) fn subscribe(&mut self, resource: Resource, peer: &Abilities) {
+        self.subscriptions.insert(resource);
+        self.supports_namespaces |= peer.namespaces;
+        self.wants_proofs |= peer.proofs;
+        match resource {
+            Resource::ExportedService => {
+                self.list.invalidate_all();
+                self.gateways_are_stale = true;
+            }
+            Resource::ExportedServiceList => {}
+            Resource::TrustBundle => self.queue.push(ResourceKey::TrustBundle),
+            Resource::ServerAddresses => self.queue.push(ResourceKey::ServerAddresses),
+        }
+    }
+
+    pub(super) fn on_exports_changed(&mut self, change: ExportsChanged) {
+        self.index = self.index.max(change.index);
+        let subscribed = |resource| self.subscriptions.contains(&resource);
+        if change.bundle && subscribed(Resource::TrustBundle) {
+            self.queue.push(ResourceKey::TrustBundle);
+        }
+        if change.addresses && subscribed(Resource::ServerAddresses) {
+            self.queue.push(ResourceKey::ServerAddresses);
+        }
+        if !subscribed(Resource::ExportedService) {
+            return;
+        }
+        self.list.invalidate(change.list_names);
+        if change.list {
+            self.list.invalidate_all();
+        }
+        self.gateways_are_stale |= change.gateways;
+        for name in &change.membership_changed {
+            let key = self.list.spelling(name).cloned().map(ResourceKey::Service);
+            if let Some(key) = key.filter(|key| self.sent.contains(key)) {
+                self.sent.put(key, None);
+            }
+        }
+        for name in change.names {
+            // Newly exported names are picked up when the list is refreshed.
+            if let Some(name) = self.list.spelling(&name) {
+                self.queue.push(ResourceKey::Service(name.clone()));
+                self.queue.push(ResourceKey::Proxy(name.clone()));
+            }
+        }
+    }
+
+    /// Handles the ACK of the response with this nonce.
+    pub(super) fn on_ack(&mut self, nonce: &str) {
+        if let Some(key) = self.take_in_flight(nonce)
+            && self.deferred.remove(&key)
+        {
+            self.queue.push(key);
+        }
+    }
+
+    /// Handles a NACK. The resource is not retried automatically, but its next change is sent even
+    /// if the payload is identical.
+    pub(super) fn on_nack(&mut self, nonce: &str) {
+        let Some(key) = self.take_in_flight(nonce) else { return };
+        if self.sent.contains(&key) {
+            self.sent.put(key.clone(), None);
+        } else if let ResourceKey::Proxy(name) = &key
+            && !self.window.contains(&key)
+        {
+            // The peer may still hold a proxy whose withdrawal it rejected.
+            self.sent.put(key.clone(), None);
+            self.rejected_withdrawals.insert(name.clone());
+        }
+        if self.deferred.remove(&key) {
+            self.queue.push(key);
+        }
+    }
+
+    fn take_in_flight(&mut self, nonce: &str) -> Option<ResourceKey> {
+        let nonce = u64::from_str_radix(nonce, 16).ok()?;
+        self.window.remove(nonce)
+    }
+
+    /// Returns the proof for a heartbeat, or `None` while anything is unsent or unacknowledged.
+    pub(super) fn proof(&mut self, status: &LinkStatus) -> Option<Proof> {
+        if !self.wants_proofs {
+            return None;
+        }
+        // A heartbeat without a proof signals pending data, so a proof must follow even if nothing
+        // else is sent.
+        self.proof_due = !self.is_settled(status);
+        if self.proof_due {
+            return None;
+        }
+        Some(proof::message(self.index, self.sent.sum()?, self.last_proof_request))
+    }
+
+    /// Records the peer's request for a proof.
+    pub(super) fn on_proof_request(&mut self, number: u64) {
+        self.proof_due = true;
+        self.proof_requested = true;
+        self.last_proof_request = self.last_proof_request.max(number);
+    }
+
+    /// Returns `true` if a heartbeat is due even though no proof is. No proof follows an oversized
+    /// or rejected resource, and a peer that requested one would mistake silence for a hung server.
+    pub(super) fn is_report_due(&self, status: &LinkStatus) -> bool {
+        let is_idle = self.window.len() == 0 && self.queue.len() == 0;
+        self.wants_proofs
+            && is_idle
+            && (self.proof_requested || self.reported != oversized::to_wire(&status.too_large))
+    }
+
+    /// Returns the oversized resources to include in a heartbeat, and marks them as reported.
+    pub(super) fn report(&mut self, status: &LinkStatus) -> Vec<Oversized> {
+        self.proof_requested = false;
+        if self.wants_proofs {
+            self.reported = oversized::to_wire(&status.too_large);
+        }
+        self.reported.clone()
+    }
+
+    /// Returns a proof to send between heartbeats, if something was sent since the last one or the
+    /// peer requested it.
+    pub(super) fn take_due_proof(&mut self, status: &LinkStatus) -> Option<Proof> {
+        if self.proof_due { self.proof(status) } else { None }
+    }
+
+    pub(super) fn update_status(&self, status: &mut LinkStatus) {
+        status.sent_all = self.is_settled(status);
+        status.notified_index = self.index;
+        if status.sent_all {
+            status.last_nack = None;
+        }
+        // A peer that accepts proofs also sends them.
+        status.supports_proofs = self.wants_proofs;
+        status.unacknowledged = self.window.len();
+        status.unsent = self.queue.len().saturating_add(self.deferred.len());
+    }
+
+    /// Returns the next response, if one is queued and fits in the send window.
+    pub(super) fn next_response(
+        &mut self,
+        source: &dyn ExportSource,
+        peer_name: &str,
+        status: &mut LinkStatus,
+    ) -> Option<Response> {
+        self.refresh_stale(source, status);
+        let response = self.next_due(source, peer_name, status);
+        self.update_status(status);
+        response
+    }
+
+    fn next_due(
+        &mut self,
+        source: &dyn ExportSource,
+        peer_name: &str,
+        status: &mut LinkStatus,
+    ) -> Option<Response> {
+        while self.queue.front().is_some() {
+            if !self.window.fits(self.blocked_bytes.unwrap_or(0)) {
+                return None;
+            }
+            self.blocked_bytes = None;
+            let key = self.queue.front()?.clone();
+            let withdrawn = self.is_withdrawn(&key, source);
+            if !withdrawn && self.window.contains(&key) {
+                self.queue.pop();
+                self.deferred.insert(key);
+                continue;
+            }
+            let payload = if withdrawn {
+                Some(ResourcePayload::service(resource_id(&key), &ExportedService::default()))
+            } else {
+                self.payload(&key, source, peer_name)
+            };
+            let Some(payload) = payload else {
+                self.queue.pop();
+                continue;
+            };
+            let digest = digest(payload.resource, &payload.id, &payload.value);
+            if !withdrawn && self.sent.get(&key) == Some(Some(digest)) {
+                self.queue.pop();
+                status.too_large.remove(payload.id.as_str());
+                continue;
+            }
+            let response = payload.response(self.last_nonce.wrapping_add(1));
+            let bytes = response.encoded_len();
+            if bytes > MAX_FRAME_BYTES {
+                self.queue.pop();
+                status.too_large.insert(response.resource_id.as_str().into(), bytes);
+                continue;
+            }
+            if !self.window.fits(bytes) {
+                self.blocked_bytes = Some(bytes);
+                return None;
+            }
+            self.queue.pop();
+            self.record_sent(key, digest, withdrawn, bytes, status);
+            return Some(response);
+        }
+        None
+    }
+
+    /// Records a response as sent.
+    fn record_sent(
+        &mut self,
+        key: ResourceKey,
+        digest: Digest,
+        withdrawn: bool,
+        bytes: usize,
+        status: &mut LinkStatus,
+    ) {
+        self.last_nonce = self.last_nonce.wrapping_add(1);
+        status.too_large.remove(resource_id(&key).as_str());
+        if key == ResourceKey::List {
+            status.exported = self.list.names().clone();
+        }
+        if withdrawn {
+            self.sent.remove(&key);
+            // The peer treats all spellings as one proxy, so this also removed the listed one. The
+            // withdrawal cannot be skipped: Consul loses an instance whose ID changes only in case.
+            if let ResourceKey::Proxy(name) = &key
+                && let Some(listed) = self.list.spelling(&name.to_lowercase())
+                && listed != name
+            {
+                let proxy = ResourceKey::Proxy(listed.clone());
+                self.force_resend(proxy.clone());
+                // Send it first, because calls to the service fail until it arrives. It is delayed
+                // only if an earlier version is still unacknowledged.
+                self.queue.push_front(proxy);
+            }
+        } else {
+            self.sent.put(key.clone(), Some(digest));
+        }
+        self.window.insert(self.last_nonce, key, bytes);
+        self.proof_due = true;
+    }
+
+    /// Returns `true` if the peer has acknowledged the latest version of every resource.
+    fn is_settled(&self, status: &LinkStatus) -> bool {
+        self.subscriptions.contains(&Resource::ExportedService)
+            && !self.list.is_stale()
+            && !self.gateways_are_stale
+            && self.queue.len() == 0
+            && self.deferred.is_empty()
+            && self.window.len() == 0
+            && self.sent.sum().is_some()
+            && status.too_large.is_empty()
+    }
+
+    /// Re-reads the exported names and the gateways if they are stale, and queues the affected
+    /// resources.
+    fn refresh_stale(&mut self, source: &dyn ExportSource, status: &mut LinkStatus) {
+        let refresh = self.list.is_stale().then(|| self.list.refresh(source));
+        if std::mem::take(&mut self.gateways_are_stale) {
+            self.gateways = source.gateways();
+            for name in self.list.names().iter().filter(|name| source.is_proxied(name)) {
+                self.queue.push(ResourceKey::Proxy(name.clone()));
+            }
+        }
+        let Some(refresh) = refresh else { return };
+        for name in &refresh.gone {
+            self.unlist(name);
+            status.too_large.remove(name);
+        }
+        for name in std::mem::take(&mut self.rejected_withdrawals) {
+            self.queue.push(ResourceKey::Proxy(name));
+        }
+        // Stop reporting proxies that no longer exist as oversized.
+        status.too_large.retain(|id, _| {
+            id.strip_suffix(SIDECAR_SUFFIX).is_none_or(|name| self.has_proxy(name, source))
+        });
+        self.queue_refreshed(refresh, source);
+    }
+
+    /// Forgets a name that is no longer exported. Nothing is sent for the service itself, because
+    /// the next list removes it.
+    fn unlist(&mut self, name: &Str) {
+        if self.sent.remove(&ResourceKey::Service(name.clone())) {
+            // Force the next list to be sent even if it equals the last one, as it does when the
+            // service was sent after that list.
+            self.sent.put(ResourceKey::List, None);
+        }
+        self.queue.remove(&ResourceKey::Service(name.clone()));
+        self.blocked_bytes = None;
+        let proxy = ResourceKey::Proxy(name.clone());
+        if self.sent.contains(&proxy) {
+            // The list may remove the proxy before it is withdrawn, and the service may be exported
+            // again by then.
+            self.force_resend(proxy);
+        } else {
+            self.queue.remove(&proxy);
+        }
+    }
+
+    /// Queues a resource to be sent even if its payload is unchanged.
+    fn force_resend(&mut self, key: ResourceKey) {
+        if self.sent.contains(&key) {
+            self.sent.put(key.clone(), None);
+        }
+        self.queue.push(key);
+    }
+
+    /// Queues new resources, proxy withdrawals, and then the list. Instances are never sent after a
+    /// list that omits their service, because the peer would keep them indefinitely
+    /// (`peering/T-13`).
+    fn queue_refreshed(&mut self, refresh: ListRefresh, source: &dyn ExportSource) {
+        let ListRefresh { listed, has_changed, .. } = refresh;
+        let (proxied, unproxied): (Vec<Str>, Vec<Str>) =
+            listed.iter().cloned().partition(|name| source.is_proxied(name));
+        let services = listed.into_iter().map(ResourceKey::Service);
+        let proxies = proxied.into_iter().map(ResourceKey::Proxy);
+        for key in services.chain(proxies).filter(|key| !self.sent.contains(key)) {
+            self.queue.push(key);
+        }
+        for key in unproxied.into_iter().map(ResourceKey::Proxy) {
+            if self.sent.contains(&key) {
+                self.queue.push(key);
+            }
+        }
+        let peer_has_list = self.sent.get(&ResourceKey::List).flatten().is_some();
+        if has_changed || !peer_has_list {
+            self.queue.push(ResourceKey::List);
+        }
+    }
+
+    /// Returns `true` if the peer holds a synthetic proxy that no longer exists.
+    fn is_withdrawn(&self, key: &ResourceKey, source: &dyn ExportSource) -> bool {
+        let ResourceKey::Proxy(name) = key else { return false };
+        self.sent.contains(key) && !self.has_proxy(name, source)
+    }
+
+    /// Returns `true` if the service is exported and has a synthetic proxy.
+    fn has_proxy(&self, name: &str, source: &dyn ExportSource) -> bool {
+        self.list.names().contains(name) && source.is_proxied(name)
+    }
+
+    /// Builds the current payload for `key`, or returns `None` if there is nothing to send.
+    fn payload(
+        &self,
+        key: &ResourceKey,
+        source: &dyn ExportSource,
+        peer_name: &str,
+    ) -> Option<ResourcePayload> {
+        let id = resource_id(key);
+        match key {
+            ResourceKey::TrustBundle => trust_bundle(id, source),
+            ResourceKey::ServerAddresses => {
+                let addresses = source.server_addresses();
+                let message = PeeringServerAddresses { addresses };
+                (!message.addresses.is_empty())
+                    .then(|| ResourcePayload::new(Resource::ServerAddresses, id, &message))
+            }
+            ResourceKey::Service(name) => {
+                let exported = self.list.names().contains(name);
+                exported.then(|| self.service(id, name, service_payload(&source.instances(name))))
+            }
+            ResourceKey::Proxy(name) => {
+                if !self.has_proxy(name, source) {
+                    return None;
+                }
+                let gateways = self.gateways.as_deref()?;
+                let plan = ProxyPlan {
+                    service: name,
+                    identity: &source.identity(),
+                    peer_name,
+                    protocol: &source.protocol(name),
+                    other_targets: &source.other_targets(name),
+                };
+                let endpoints = match gateways {
+                    [] => &source.sidecars(name),
+                    gateways => gateways,
+                };
+                Some(self.service(id, name, proxy_payload(&plan, endpoints)))
+            }
+            ResourceKey::List => {
+                let resource = Resource::ExportedServiceList;
+                Some(ResourcePayload { resource, id, value: self.list.payload() })
+            }
+        }
+    }
+
+    fn service(&self, id: String, name: &str, mut message: ExportedService) -> ResourcePayload {
+        use_listed_spelling(&mut message, name);
+        if !self.supports_namespaces {
+            flatten_namespace(&mut message, name);
+        }
+        ResourcePayload::service(id, &message)
+    }
+}
+
+impl ResourcePayload {
+    fn new(resource: Resource, id: String, message: &impl Message) -> Self {
+        Self { resource, id, value: message.encode_to_vec() }
+    }
+
+    fn service(id: String, message: &ExportedService) -> Self {
+        Self::new(Resource::ExportedService, id, message)
+    }
+
+    fn response(self, nonce: u64) -> Response {
+        let url = self.resource.url().to_owned();
+        Response {
+            nonce: format!("{nonce:08x}"),
+            resource_url: url.clone(),
+            resource_id: self.id,
+            // An empty message still carries its type URL (`peering/T-32`).
+            resource: Some(Any { type_url: url, value: self.value }),
+            operation: Operation::Upsert as i32,
+        }
+    }
+}
+
+/// Rewrites service names to the case used on the list. Consul compares names case-sensitively and
+/// would remove instances that the next list does not name.
+fn use_listed_spelling(message: &mut ExportedService, exported: &str) {
+    let listed = |name: &str| {
+        let end = exported.get(exported.len().checked_sub(name.len())?..)?;
+        (end != name && end.eq_ignore_ascii_case(name)).then(|| end.to_owned())
+    };
+    for instance in &mut message.nodes {
+        if let Some(service) = &mut instance.service
+            && let Some(name) = listed(&service.service)
+        {
+            service.service = name;
+        }
+        for check in &mut instance.checks {
+            if let Some(name) = listed(&check.service_name) {
+                check.service_name = name;
+            }
+        }
+    }
+}
+
+/// Builds the trust bundle payload. Returns `None` if there are no CA roots, as when Connect is
+/// disabled.
+fn trust_bundle(id: String, source: &dyn ExportSource) -> Option<ResourcePayload> {
+    let roots = source.roots();
+    if roots.is_empty() {
+        return None;
+    }
+    let identity = source.identity();
+    let message = PeeringTrustBundle {
+        trust_domain: identity.trust_domain.to_string(),
+        root_pe_ms: roots,
+        exported_partition: wire_tenancy_name(&identity.partition),
+        ..PeeringTrustBundle::default()
+    };
+    Some(ResourcePayload::new(Resource::TrustBundle, id, &message))
+}
+
+/// Returns the resource's ID on the wire.
+fn resource_id(key: &ResourceKey) -> String {
+    match key {
+        ResourceKey::TrustBundle => "roots".to_owned(),
+        ResourceKey::ServerAddresses => "server-addrs".to_owned(),
+        ResourceKey::List => "exported-service-list".to_owned(),
+        ResourceKey::Service(name) => name.to_string(),
+        ResourceKey::Proxy(name) => proxy_name(name),
+    }
+}

@@ -1,0 +1,531 @@
+//! Importing half of a link. Resources are imported in order, and each is ACKed or NACKed once its
+//! import completes (docs/internals/peering-protocol.md, "Acknowledgements").
+
+use std::collections::{BTreeSet, VecDeque};
+
+use model::QualifiedName;
+use model::catalog::SIDECAR_SUFFIX;
+use state::ImportedService;
+use wire::Message;
+use wire::peerstream::Operation;
+use wire::peerstream::replication_message::{Proof, Request, Response};
+use wire::status::Status;
+
+use super::event::{Effect, Ticket};
+use super::status::{LinkStatus, NackRecord};
+use crate::identity::qualified_proxy_name;
+use crate::import::{self, ListReader, LocalNames, instance_cost, qualified_name};
+use crate::proof::{self, Digest, ImportedDigests, ProofKey};
+use crate::truncate::truncate_untrusted;
+use crate::{Code, ImportError, ImportRequest, PeerList, Resource};
+
+/// Number of pending imports at which the caller should stop reading.
+const PAUSE_IMPORTS: usize = 256;
+/// Size of pending imports and acknowledgements at which the caller should stop reading, in bytes.
+const PAUSE_BYTES: usize = 8 * 1024 * 1024;
+
+/// Number of unsent acknowledgements at which the caller should stop reading. Far above the peer's
+/// send window, so that the two ends cannot deadlock.
+const PAUSE_ACKS: usize = 16 * 1024;
+
+/// Size of pending imports and acknowledgements at which the stream is failed, in bytes. Allows for
+/// the pause threshold, one frame of any size and some slack, so it is reached only if the caller
+/// keeps reading.
+const MAX_BACKLOG_BYTES: usize = 256 * 1024 * 1024;
+/// Number of pending imports and acknowledgements at which the stream is failed.
+const MAX_PENDING: usize = 64 * 1024;
+
+/// Fixed overhead charged per pending response or acknowledgement, in bytes.
+const ENTRY_OVERHEAD_BYTES: usize = 256;
+
+/// Maximum number of proxies tracked until the first list. Beyond this, proxies left by an earlier
+/// stream are not detected.
+const MAX_PROXIES: usize = 65_536;
+
+/// Maximum number of rejected resources tracked. A well-behaved peer has only a few.
+const MAX_REJECTED: usize = 1_024;
+/// Maximum number of tracked services that arrived without being listed.
+const MAX_UNLISTED: usize = 1_024;
+
+/// Maximum length of a nonce, which is echoed back, in bytes. Consul's nonces have 8.
+const MAX_NONCE_LEN: usize = 256;
+
+#[derive(Debug)]
+pub(super) struct Importer {
+    local: LocalNames,
+    /// Only a dialer accepts server addresses.
+    is_dialer: bool,
+    next_ticket: u64,
+    lists: ListReader,
+    imported: ImportedDigests,
+    /// Lowercase names of the synthetic proxies received before the peer's first list; `None`
+    /// afterwards.
+    proxies: Option<BTreeSet<QualifiedName>>,
+    /// `true` if the peer sends the proxies of its first list before that list. Consul does not.
+    proxies_come_first: bool,
+    /// The peer's latest list, set on receipt rather than on commit.
+    listed: Option<PeerList>,
+    /// Resources that were rejected and have not been imported since.
+    rejected: BTreeSet<ProofKey>,
+    /// Services received although the latest list did not name them.
+    unlisted: BTreeSet<QualifiedName>,
+    pending: VecDeque<PendingResponse>,
+    acks: VecDeque<Request>,
+    bytes: usize,
+}
+
+/// Reason for rejecting a response or failing the stream.
+#[derive(Debug)]
+pub(super) struct Rejection {
+    pub(super) code: Code,
+    pub(super) message: String,
+}
+
+/// A response that has not been ACKed or NACKed yet.
+#[derive(Debug)]
+struct PendingResponse {
+    ticket: Ticket,
+    resource: Option<Resource>,
+    /// Resource URL and ID as sent by the peer, truncated.
+    url: String,
+    id: String,
+    nonce: String,
+    bytes: usize,
+    /// The decoded names, if the response is a service list.
+    list: Option<PeerList>,
+    /// The resource's key and digest for proof verification.
+    proof_entry: Option<(ProofKey, Digest)>,
+    result: Option<Result<(), Rejection>>,
+}
+
+impl Importer {
+    pub(super) fn new(local: LocalNames, is_dialer: bool) -> Self {
+        Self {
+            local,
+            is_dialer,
+            next_ticket: 0,
+            lists: ListReader::default(),
+            imported: ImportedDigests::default(),
+            proxies: Some(BTreeSet::new()),
+            proxies_come_first: false,
+            listed: None,
+            rejected: BTreeSet::new(),
+            unlisted: BTreeSet::new(),
+            pending: VecDeque::new(),
+            acks: VecDeque::new(),
+            bytes: 0,
+        }
+    }
+
+    pub(super) fn is_ready(&self) -> bool {
+        self.pending.len() < PAUSE_IMPORTS
+            && self.acks.len() < PAUSE_ACKS
+            && self.bytes < PAUSE_BYTES
+    }
+
+    pub(super) const fn backlog_bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(super) fn clear(&mut self) {
+        self.pending = VecDeque::new();
+        self.acks = VecDeque::new();
+        self.bytes = 0;
+    }
+
+    /// Records that the peer is Proconsul, which sends proxies before its first list.
+    pub(super) const fn expect_proxies_first(&mut self) {
+        self.proxies_come_first = true;
+    }
+
+    /// Accepts a response and returns the imports to perform, if it is valid. An error ends the
+    /// stream.
+    pub(super) fn on_response(&mut self, response: Response) -> Result<Vec<Effect>, Rejection> {
+        let entries = self.pending.len().saturating_add(self.acks.len());
+        let length = response.encoded_len();
+        let decoded = self.decode(&response);
+        let bytes =
+            decoded.as_ref().map_or(0, rows_cost).saturating_add(length + ENTRY_OVERHEAD_BYTES);
+        if self.bytes.saturating_add(bytes) > MAX_BACKLOG_BYTES || entries >= MAX_PENDING {
+            let message =
+                "too many unacknowledged resources; wait for acknowledgements before sending more"
+                    .to_owned();
+            return Err(Rejection { code: Code::ResourceExhausted, message });
+        }
+        if response.nonce.len() > MAX_NONCE_LEN {
+            let message = format!("nonce longer than {MAX_NONCE_LEN} bytes");
+            return Err(Rejection { code: Code::InvalidArgument, message });
+        }
+        let ticket = self.ticket();
+        let mut pending = PendingResponse {
+            ticket,
+            resource: Resource::from_url(&response.resource_url),
+            url: truncate_untrusted(&response.resource_url).to_owned(),
+            id: truncate_untrusted(&response.resource_id).to_owned(),
+            nonce: response.nonce.clone(),
+            bytes,
+            list: None,
+            proof_entry: proof_entry(&response),
+            result: None,
+        };
+        let mut effects = Vec::new();
+        match decoded {
+            Ok(mut request) => {
+                self.empty_if_unlisted(&mut request)?;
+                if let Some(request) = self.stale_proxy_removal(&request) {
+                    effects.push(Effect::Import(self.ticket(), request));
+                }
+                if let ImportRequest::List(names) = &request {
+                    pending.list = Some(names.clone());
+                }
+                effects.push(Effect::Import(ticket, request));
+            }
+            Err(rejection) => pending.result = Some(Err(rejection)),
+        }
+        self.bytes = self.bytes.saturating_add(bytes);
+        self.pending.push_back(pending);
+        Ok(effects)
+    }
+
+    fn ticket(&mut self) -> Ticket {
+        let ticket = Ticket(self.next_ticket);
+        self.next_ticket = self.next_ticket.wrapping_add(1);
+        ticket
+    }
+
+    /// Drops the instances of a service that is not on the peer's latest list.
+    ///
+    /// Consul sends its list before its services, but may send a final update for a service after a
+    /// list without it, which would then linger until the next list. Proconsul sends the list after
+    /// its services and is exempt.
+    ///
+    /// # Errors
+    /// Fails if such a service is listed again, because the peer assumes that it was imported and
+    /// will not resend it. A new stream resends everything.
+    fn empty_if_unlisted(&mut self, request: &mut ImportRequest) -> Result<(), Rejection> {
+        if self.proxies_come_first {
+            return Ok(());
+        }
+        match request {
+            ImportRequest::List(listed) => {
+                if self.unlisted.iter().any(|name| listed.contains(name)) {
+                    let message = "an unexported service was exported again; resynchronizing";
+                    return Err(Rejection { code: Code::Unknown, message: message.to_owned() });
+                }
+                self.unlisted.clear();
+                self.listed = Some(listed.clone());
+            }
+            ImportRequest::Service(service) if !self.lists(service) => {
+                service.instances.clear();
+                if self.unlisted.len() < MAX_UNLISTED {
+                    self.unlisted.insert(qualified_name(service).folded());
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Returns `true` if the service is on the peer's latest list, is a proxy, or no list has
+    /// arrived yet.
+    fn lists(&self, service: &ImportedService) -> bool {
+        let name = qualified_name(service).folded();
+        service.name.ends_with(SIDECAR_SUFFIX)
+            || self.listed.as_ref().is_none_or(|listed| listed.contains(&name))
+    }
+
+    /// Returns a request to remove proxies left by an earlier stream, if `request` is the first
+    /// list.
+    ///
+    /// A peer withdraws only the proxies that it sent on this stream, and lists never name proxies.
+    /// A withdrawal missed while disconnected is inferred from the first list: a listed service
+    /// whose proxy has not arrived has none.
+    fn stale_proxy_removal(&mut self, request: &ImportRequest) -> Option<ImportRequest> {
+        match request {
+            ImportRequest::Service(service) if service.name.ends_with(SIDECAR_SUFFIX) => {
+                if let Some(proxies) = &mut self.proxies {
+                    proxies.insert(qualified_name(service).folded());
+                }
+                self.proxies.take_if(|proxies| proxies.len() > MAX_PROXIES);
+                None
+            }
+            ImportRequest::List(list) => {
+                let received = self.proxies.take().filter(|_| self.proxies_come_first)?;
+                let unproxied =
+                    list.names().filter(|name| !received.contains(&qualified_proxy_name(name)));
+                let unproxied: Vec<QualifiedName> = unproxied.cloned().collect();
+                (!unproxied.is_empty()).then_some(ImportRequest::RemoveProxies(unproxied))
+            }
+            _ => None,
+        }
+    }
+
+    fn decode(&mut self, response: &Response) -> Result<ImportRequest, Rejection> {
+        let invalid = |message| Rejection { code: Code::InvalidArgument, message };
+        let (url, id) =
+            (truncate_untrusted(&response.resource_url), truncate_untrusted(&response.resource_id));
+        let Some(resource) = Resource::from_url(&response.resource_url) else {
+            return Err(invalid(format!("received response for unknown resource type {url:?}")));
+        };
+        if response.nonce.is_empty() {
+            return Err(invalid(format!("received response without a nonce for: {url}:{id}")));
+        }
+        if response.operation != Operation::Upsert as i32 {
+            let operation = match response.operation {
+                0 => Operation::Unspecified.as_str_name().to_owned(),
+                number => number.to_string(),
+            };
+            return Err(invalid(format!("unsupported operation: {operation:?}")));
+        }
+        let Some(payload) = &response.resource else {
+            return Err(invalid("received upsert response with no content".to_owned()));
+        };
+        let decoded = match resource {
+            Resource::ServerAddresses if !self.is_dialer => Err(ImportError::DialingMode),
+            _ => {
+                import::read(resource, &response.resource_id, payload, &self.local, &mut self.lists)
+            }
+        };
+        decoded.map_err(|cause| upsert_error(url, id, &cause.to_string()))
+    }
+
+    /// Records the result of an import. Unknown tickets are ignored.
+    pub(super) fn imported(
+        &mut self,
+        ticket: Ticket,
+        result: Result<(), String>,
+        now: u64,
+        status: &mut LinkStatus,
+    ) {
+        let found = self.pending.iter_mut().find(|pending| pending.ticket == ticket);
+        if let Some(pending) = found
+            && pending.result.is_none()
+        {
+            pending.result =
+                Some(result.map_err(|cause| upsert_error(&pending.url, &pending.id, &cause)));
+        }
+        self.ack_completed(now, status);
+    }
+
+    /// Queues an ACK or NACK for each completed import, stopping at the first pending one to
+    /// preserve the peer's order.
+    pub(super) fn ack_completed(&mut self, now: u64, status: &mut LinkStatus) {
+        while self.pending.front().is_some_and(|first| first.result.is_some()) {
+            let Some(PendingResponse {
+                resource,
+                url,
+                nonce,
+                bytes,
+                list,
+                proof_entry,
+                result,
+                ..
+            }) = self.pending.pop_front()
+            else {
+                return;
+            };
+            self.bytes = self.bytes.saturating_sub(bytes);
+            let error = match result {
+                Some(Err(rejection)) => {
+                    let Rejection { code, message } = rejection;
+                    status.last_rejection = Some(NackRecord { at: now, message: message.clone() });
+                    if let Some((key, _)) = proof_entry {
+                        self.imported.invalidate(&key);
+                        if self.rejected.len() < MAX_REJECTED {
+                            self.rejected.insert(key);
+                        }
+                    }
+                    Some(Status { code: code.number(), message })
+                }
+                _ => {
+                    status.last_receive = Some(now);
+                    if let Some((key, digest)) = proof_entry {
+                        if self.rejected.remove(&key) && self.rejected.is_empty() {
+                            status.last_rejection = None;
+                        }
+                        self.imported.put(key, digest);
+                    }
+                    if let Some(list) = list {
+                        self.on_list_imported(list, status);
+                    }
+                    None
+                }
+            };
+            let resource_url = resource.map_or(url, |resource| resource.url().to_owned());
+            let ack = Request { response_nonce: nonce, resource_url, error, ..Request::default() };
+            self.bytes = self.bytes.saturating_add(ack_cost(&ack));
+            self.acks.push_back(ack);
+        }
+        status.importing = !self.pending.is_empty();
+        status.received_all = self.imported.is_complete();
+    }
+
+    /// Applies an imported list, clearing the rejections of services that are no longer on it.
+    fn on_list_imported(&mut self, list: PeerList, status: &mut LinkStatus) {
+        let had_rejections = !self.rejected.is_empty();
+        self.rejected.retain(|key| match key {
+            ProofKey::Service(name) => list.contains(name),
+            ProofKey::Singleton(_) => true,
+        });
+        if had_rejections && self.rejected.is_empty() {
+            status.last_rejection = None;
+        }
+        self.imported.retain(&list);
+        status.imported = list;
+    }
+
+    /// Returns `true` if the proof matches the digest of the imported resources.
+    pub(super) fn matches_proof(&self, proof: &Proof) -> bool {
+        self.imported.matches_proof(proof)
+    }
+
+    pub(super) fn next_ack(&mut self) -> Option<Request> {
+        let ack = self.acks.pop_front()?;
+        self.bytes = self.bytes.saturating_sub(ack_cost(&ack));
+        Some(ack)
+    }
+}
+
+/// Returns the proof key and digest of a response's resource, or `None` for an unknown type.
+fn proof_entry(response: &Response) -> Option<(ProofKey, Digest)> {
+    let resource = Resource::from_url(&response.resource_url)?;
+    let key = match resource {
+        Resource::ExportedService => {
+            ProofKey::Service(import::imported_name(&response.resource_id).folded())
+        }
+        other => ProofKey::Singleton(other),
+    };
+    let payload = response.resource.as_ref().map_or(&[][..], |payload| &payload.value);
+    Some((key, proof::digest(resource, &response.resource_id, payload)))
+}
+
+/// Estimates the memory used by decoded rows, which can be a hundred times the wire size for a tiny
+/// instance.
+fn rows_cost(request: &ImportRequest) -> usize {
+    let ImportRequest::Service(service) = request else { return 0 };
+    service.instances.iter().map(instance_cost).sum()
+}
+
+fn ack_cost(ack: &Request) -> usize {
+    ENTRY_OVERHEAD_BYTES.saturating_add(ack.encoded_len())
+}
+
+/// Builds the rejection of an upsert, using Consul's wording.
+fn upsert_error(url: &str, id: &str, cause: &str) -> Rejection {
+    let message = format!("upsert error, ResourceURL: {url:?}, ResourceID: {id:?}: {cause}");
+    Rejection { code: Code::Internal, message }
+}
+
+#[cfg(test)]
+mod tests {
+    use wire::Any;
+    use wire::peerstream::{ExportedService, ExportedServiceList};
+    use wire::service::{CheckServiceNode, Node, NodeService};
+
+    use super::*;
+
+    fn response(resource: Resource, id: &str, payload: &impl Message) -> Response {
+        let url = resource.url().to_owned();
+        Response {
+            nonce: "1".into(),
+            resource_url: url.clone(),
+            resource_id: id.into(),
+            resource: Some(Any { type_url: url, value: payload.encode_to_vec() }),
+            operation: Operation::Upsert as i32,
+        }
+    }
+
+    #[test]
+    fn rejected_update_marks_import_incomplete() {
+        let (mut importer, mut status) = (importer(), LinkStatus::default());
+        let mut take = |response: Response, result: Result<(), String>| {
+            let imports = importer.on_response(response).unwrap();
+            for import in imports {
+                let Effect::Import(ticket, _) = import else { continue };
+                importer.imported(ticket, result.clone(), 1, &mut status);
+            }
+            importer.ack_completed(1, &mut status);
+            status.received_all
+        };
+        let web = || response(Resource::ExportedService, "web", &ExportedService::default());
+        let list = ExportedServiceList { services: vec!["web".into()] };
+        let list = || response(Resource::ExportedServiceList, "exported-service-list", &list);
+        assert!(!take(web(), Ok(())));
+        assert!(take(list(), Ok(())));
+        assert!(!take(web(), Err("full".into())));
+        assert!(take(web(), Ok(())));
+        // An undecodable payload has the same effect.
+        let mut undecodable = web();
+        undecodable.resource.as_mut().unwrap().value = vec![0xff];
+        assert!(!take(undecodable, Ok(())));
+        assert!(take(web(), Ok(())));
+        assert!(!take(list(), Err("full".into())));
+    }
+
+    fn importer() -> Importer {
+        let local = LocalNames { peer_name: "west".into(), partition: "default".into() };
+        Importer::new(local, true)
+    }
+
+    /// Consul may send a final update for a service after a list without it.
+    #[test]
+    fn unlisted_service_from_consul_imports_no_instances() {
+        let instance = CheckServiceNode {
+            node: Some(Node { node: "n".into(), ..Node::default() }),
+            service: Some(NodeService {
+                id: "x".into(),
+                service: "db".into(),
+                ..NodeService::default()
+            }),
+            ..CheckServiceNode::default()
+        };
+        let service = ExportedService { nodes: vec![instance] };
+        let late = || response(Resource::ExportedService, "db", &service);
+        let list = ExportedServiceList { services: vec!["web".into()] };
+        let list = || response(Resource::ExportedServiceList, "exported-service-list", &list);
+        let imported = |importer: &mut Importer| match importer.on_response(late()).unwrap().pop() {
+            Some(Effect::Import(_, ImportRequest::Service(service))) => service.instances.len(),
+            other => panic!("{other:?}"),
+        };
+        let (mut consul, mut proconsul) = (importer(), importer());
+        proconsul.expect_proxies_first();
+        assert_eq!(imported(&mut consul), 1, "no list yet");
+        consul.on_response(list()).unwrap();
+        proconsul.on_response(list()).unwrap();
+        assert_eq!((imported(&mut consul), imported(&mut proconsul)), (0, 1));
+        let list = ExportedServiceList { services: vec!["web".into(), "db".into()] };
+        let relisted = response(Resource::ExportedServiceList, "exported-service-list", &list);
+        assert!(proconsul.on_response(relisted.clone()).is_ok());
+        assert!(consul.on_response(relisted).is_err(), "Consul would not resend the service");
+    }
+
+    #[test]
+    fn case_variants_are_tracked_as_one_service() {
+        let (mut importer, mut status) = (importer(), LinkStatus::default());
+        for name in ["web", "Web", "WEB"] {
+            let with_instances = ExportedService { nodes: vec![CheckServiceNode::default()] };
+            let mut response = response(Resource::ExportedService, name, &with_instances);
+            response.nonce = name.to_owned();
+            importer.on_response(response).unwrap();
+            let pending = importer.pending.back_mut().unwrap();
+            // Simulate a successful import.
+            pending.result = Some(Ok(()));
+            importer.ack_completed(1, &mut status);
+        }
+        assert_eq!(importer.imported.tracked_count(), 1);
+    }
+
+    #[test]
+    fn proxy_tracking_before_first_list_is_bounded() {
+        let (mut importer, mut status) = (importer(), LinkStatus::default());
+        for number in 0..=MAX_PROXIES {
+            let name = format!("{number}{SIDECAR_SUFFIX}");
+            let response = response(Resource::ExportedService, &name, &ExportedService::default());
+            importer.on_response(response).unwrap();
+            importer.pending.clear();
+            importer.bytes = 0;
+            importer.ack_completed(1, &mut status);
+        }
+        assert!(importer.proxies.is_none());
+    }
+}

@@ -1,0 +1,50 @@
+//! Injected defects, which the randomized scenarios must detect. This validates the simulation
+//! itself.
+
+use crate::scenario::{STEPS, Scenario};
+use crate::simulation::{Defect, Simulation};
+
+const SEEDS: u64 = 200;
+
+/// Runs one scenario. Returns whether the invariants hold at the end, and the number of failed
+/// proofs.
+fn run_seed(seed: u64, defect: Option<Defect>, with_proofs: bool) -> (bool, usize) {
+    let mut sim = Simulation::new(seed);
+    sim.with_proofs = with_proofs;
+    let outcome = sim.run_scenario(Scenario { steps: STEPS, defect });
+    (outcome.is_ok(), sim.failed_proofs())
+}
+
+/// Returns the first seed that violates an invariant with the defect but not without it. Proofs are
+/// disabled, so only the invariant checks can detect it.
+fn first_violating_seed(defect: Defect) -> Option<u64> {
+    (0..SEEDS)
+        .find(|seed| !run_seed(*seed, Some(defect), false).0 && run_seed(*seed, None, false).0)
+}
+
+#[test]
+fn detects_dropped_update() {
+    assert!(first_violating_seed(Defect::DropUpdate).is_some());
+}
+
+#[test]
+fn detects_list_reordered_before_services() {
+    assert!(first_violating_seed(Defect::ListFirst).is_some());
+}
+
+#[test]
+fn detects_skipped_unexport() {
+    assert!(first_violating_seed(Defect::SkipUnexport).is_some());
+}
+
+/// With proofs enabled, the clusters detect the loss themselves, resynchronize and converge.
+#[test]
+fn proof_repairs_dropped_update() {
+    let mut failed = 0;
+    for seed in 0..SEEDS / 4 {
+        let (holds, proofs) = run_seed(seed, Some(Defect::DropUpdate), true);
+        assert!(holds, "seed {seed}");
+        failed += proofs;
+    }
+    assert!(failed > 0);
+}

@@ -1,0 +1,269 @@
+//! Randomized scenario of catalog changes, export changes, peering operations and network faults.
+
+use model::catalog::{Deregistration, Registration};
+use model::{HealthCheck, Node, NodeService, Scope, Str};
+use serde_json::{Value, json};
+use state::Command;
+
+use crate::rng::SplitMix64;
+use crate::side::parse_command;
+use crate::simulation::{Defect, Simulation};
+
+const NODES: &[&str] = &["alpha", "beta", "Gamma", "gamma"];
+const SERVICES: &[&str] = &["web", "Web", "API", "db", "web-sidecar-proxy"];
+const NAMESPACES: &[&str] = &["default", "default", "team"];
+const STATUSES: &[&str] = &["passing", "passing", "warning", "critical"];
+
+/// Default number of steps in a scenario.
+pub(crate) const STEPS: u64 = 32;
+
+/// Parameters of a randomized scenario.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Scenario {
+    pub(crate) steps: u64,
+    /// Defect to inject halfway through.
+    pub(crate) defect: Option<Defect>,
+}
+
+impl Simulation {
+    /// Runs a scenario, heals the network, waits for quiescence and checks the invariants.
+    ///
+    /// # Errors
+    /// Describes the violated invariant, or the failure to reach quiescence.
+    pub(crate) fn run_scenario(&mut self, scenario: Scenario) -> Result<(), String> {
+        for step in 0..scenario.steps {
+            if step == scenario.steps / 2 {
+                self.inject_defect(scenario.defect);
+            }
+            // Some scenarios stop injecting faults early, so that a reconnect cannot mask lost
+            // updates.
+            let no_faults = self.numbers.is_multiple_of(3) && step > scenario.steps / 2;
+            self.step(no_faults);
+            let pause = match self.rng.below(20) {
+                0..=6 => 0,
+                7..=14 => self.rng.below(60),
+                15..=18 => self.rng.below(3_000),
+                _ => self.rng.below(100_000),
+            };
+            let until = self.now + pause;
+            self.run_until(until);
+        }
+        self.log_trace(|_| "the network heals".to_owned());
+        self.heal();
+        self.flaky = None;
+        self.run_until_quiet(1_200_000)?;
+        self.check()
+    }
+
+    fn inject_defect(&mut self, defect: Option<Defect>) {
+        self.defect = defect.filter(|defect| *defect != Defect::SkipUnexport);
+        self.sides[0].skip_unexport = defect == Some(Defect::SkipUnexport);
+    }
+
+    fn step(&mut self, no_faults: bool) {
+        let side = self.rng.side();
+        match self.rng.below(100) {
+            0..=61 => self.catalog(side),
+            62..=75 => self.exports(side),
+            76..=93 if !no_faults => self.fault(side),
+            94..=99 if !no_faults => self.peering(side),
+            _ => self.catalog(side),
+        }
+    }
+
+    fn peering(&mut self, side: usize) {
+        match self.rng.below(6) {
+            0..=2 => self.delete(side),
+            3 | 4 => self.peer(),
+            _ => {
+                self.delete(0);
+                self.delete(1);
+                self.operator.dialer = 1 - self.operator.dialer;
+            }
+        }
+    }
+
+    fn fault(&mut self, side: usize) {
+        let now = self.now;
+        let duration = match self.rng.below(3) {
+            0 => self.rng.below(500),
+            1 => self.rng.below(20_000),
+            _ => self.rng.below(140_000),
+        };
+        let kind = self.rng.below(10);
+        self.log_trace(|_| format!("side {side}: fault {kind} for {duration} ms"));
+        match kind {
+            0..=2 => self.stall(side, now + duration.min(30_000)),
+            3 => self.partition(side),
+            4 => [0, 1].into_iter().for_each(|side| self.partition(side)),
+            5 => self.heal(),
+            6 => self.reset(),
+            7 => self.crash(side, now + duration, false),
+            8 => self.crash(side, now + duration, true),
+            _ => self.flaky = if self.flaky.is_some() { None } else { Some(4) },
+        }
+    }
+
+    fn write_local(&mut self, side: usize, command: Command) {
+        self.log_trace(|_| format!("side {side}: {command:?}").chars().take(300).collect());
+        let now = self.now;
+        self.sides[side].local_write(command, now);
+        self.last_activity = now;
+    }
+
+    fn catalog(&mut self, side: usize) {
+        let partition = self.sides[side].partition.clone();
+        let datacenter = self.sides[side].datacenter.clone();
+        let rng = &mut self.rng;
+        let command = match rng.below(14) {
+            0..=6 => register(rng, &partition, &datacenter),
+            7 => gateway(rng, &partition, &datacenter),
+            8 => proxy(rng, &partition, &datacenter),
+            9 => node_check(rng, &partition, &datacenter),
+            10 | 11 => {
+                let name = rng.pick(SERVICES);
+                let service_id = id(rng, name);
+                deregister(rng, &partition, service_id, "".into())
+            }
+            12 => {
+                let check_id = Str::from(rng.pick(&["serfHealth", "c-1", "_node_maintenance"]));
+                deregister(rng, &partition, "".into(), check_id)
+            }
+            _ => deregister(rng, &partition, "".into(), "".into()),
+        };
+        self.write_local(side, command);
+    }
+
+    fn exports(&mut self, side: usize) {
+        // Make it likely that a service changes just as it is unexported.
+        for _ in 0..self.rng.below(4) {
+            self.catalog(side);
+        }
+        let partition = self.sides[side].partition.clone();
+        let peer = self.sides[side].peer_name.clone();
+        let mut services = Vec::new();
+        for _ in 0..self.rng.below(4) {
+            let name = if self.rng.one_in(5) { "*" } else { self.rng.pick(SERVICES) };
+            let namespace = match name {
+                "*" if self.rng.one_in(2) => "*",
+                _ => self.rng.pick(NAMESPACES),
+            };
+            let peer = if self.rng.one_in(8) { "another" } else { &*peer };
+            services.push(json!({
+                "Name": name, "Namespace": namespace, "Consumers": [{"Peer": peer}],
+            }));
+        }
+        let tenancy = json!({"partition": &*partition, "namespace": "default"});
+        let command = if services.is_empty() {
+            json!({"ConfigDelete": {
+                "tenancy": tenancy, "kind": "exported-services", "name": &*partition,
+            }})
+        } else {
+            json!({"ConfigPut": {"tenancy": tenancy, "entry": {
+                "Kind": "exported-services", "Name": &*partition, "Services": services,
+                "Partition": &*partition,
+            }}})
+        };
+        self.write_local(side, parse_command(command));
+    }
+}
+
+fn node(rng: &mut SplitMix64, partition: &str, datacenter: &str) -> Node {
+    let name = rng.pick(NODES);
+    let meta: Value = if rng.one_in(4) { json!({"rack": "2"}) } else { json!({}) };
+    let node = json!({
+        "Node": name, "Address": format!("10.0.0.{}", rng.between(1, 3)),
+        "Datacenter": datacenter, "Meta": meta, "Partition": partition,
+    });
+    serde_json::from_value(node).expect("a node")
+}
+
+/// Picks an instance ID. Some differ only in case, and one is shared so that instances move between
+/// services.
+fn id(rng: &mut SplitMix64, service: &str) -> Str {
+    match rng.below(8) {
+        0 => "shared".into(),
+        1 => format!("{}-1", service.to_uppercase()).into(),
+        number => format!("{service}-{}", number % 2 + 1).into(),
+    }
+}
+
+fn registration(
+    rng: &mut SplitMix64,
+    partition: &str,
+    datacenter: &str,
+    service: Option<NodeService>,
+    checks: Vec<HealthCheck>,
+) -> Command {
+    let node = node(rng, partition, datacenter);
+    let checks = checks.into_iter().map(|mut check| {
+        check.node = node.node.clone();
+        check.status = rng.pick(STATUSES).into();
+        check
+    });
+    let checks = checks.collect();
+    Command::Register(Registration {
+        scope: Scope::local(partition),
+        skip_node_update: rng.one_in(3),
+        node,
+        service,
+        checks,
+    })
+}
+
+fn register(rng: &mut SplitMix64, partition: &str, datacenter: &str) -> Command {
+    let name = rng.pick(SERVICES);
+    let mut service = NodeService::new(id(rng, name), name.into());
+    service.namespace = rng.pick(NAMESPACES).into();
+    service.port = 8_000 + rng.below(2) as u16;
+    service.connect.native = rng.one_in(6);
+    if rng.one_in(3) {
+        service.tags = vec!["blue".into()];
+    }
+    let mut checks = Vec::new();
+    for number in 1..=rng.below(3) {
+        let check_id = match rng.below(12) {
+            0 => format!("_service_maintenance:{}", service.id),
+            _ => format!("{}-check-{number}", service.id),
+        };
+        let mut check = HealthCheck::new("".into(), check_id.into());
+        check.service_id = service.id.clone();
+        check.namespace = service.namespace.clone();
+        checks.push(check);
+    }
+    registration(rng, partition, datacenter, Some(service), checks)
+}
+
+fn gateway(rng: &mut SplitMix64, partition: &str, datacenter: &str) -> Command {
+    let id = rng.pick(&["gateway-1", "gateway-2"]);
+    let mut service = NodeService::new(id.into(), "mesh-gateway".into());
+    service.kind = "mesh-gateway".into();
+    service.port = 9_000 + rng.below(2) as u16;
+    registration(rng, partition, datacenter, Some(service), Vec::new())
+}
+
+fn proxy(rng: &mut SplitMix64, partition: &str, datacenter: &str) -> Command {
+    let name = rng.pick(SERVICES);
+    let proxy = format!("{name}-sidecar-proxy");
+    let mut service = NodeService::new(format!("{proxy}-1").into(), proxy.into());
+    service.kind = "connect-proxy".into();
+    service.namespace = rng.pick(NAMESPACES).into();
+    service.proxy.destination_service_name = name.into();
+    registration(rng, partition, datacenter, Some(service), Vec::new())
+}
+
+fn node_check(rng: &mut SplitMix64, partition: &str, datacenter: &str) -> Command {
+    let id = if rng.one_in(6) { "_node_maintenance" } else { "serfHealth" };
+    let check = HealthCheck::new("".into(), id.into());
+    registration(rng, partition, datacenter, None, vec![check])
+}
+
+fn deregister(rng: &mut SplitMix64, partition: &str, service_id: Str, check_id: Str) -> Command {
+    Command::Deregister(Deregistration {
+        scope: Scope::local(partition),
+        node: rng.pick(NODES).into(),
+        namespace: rng.pick(NAMESPACES).into(),
+        service_id,
+        check_id,
+    })
+}

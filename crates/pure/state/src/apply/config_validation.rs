@@ -1,0 +1,152 @@
+//! Validates config entries against each other. A change that conflicts with another entry is
+//! rejected entirely.
+
+use model::{
+    ConfigEntry, Str, Tenancy,
+    config_entry::{ChainBudget, Entries, InvalidEntry},
+    mesh::{
+        config_graph::{Links, check_change, check_ingress},
+        discovery_chain::ServiceId,
+    },
+};
+
+use crate::{
+    ApplyError, Key, Store,
+    apply_version::{CHAIN_DETOURS, GATEWAYS},
+    config_index::ConfigIndex,
+    keys::config_key,
+    table::Table,
+};
+
+/// Validates the change of one entry, given the table `before` the change.
+pub(super) fn check_config_change(
+    store: &Store,
+    before: &Table<ConfigEntry>,
+    tenancy: &Tenancy,
+    kind: &str,
+    name: &Str,
+) -> Result<(), ApplyError> {
+    let spent = ChainBudget::default();
+    let budget = (store.apply_version >= CHAIN_DETOURS).then_some(&spent);
+    let after = &ConfigView { budget, ..config_view(store) };
+    let before = &ConfigView { table: before, index: None, ..*after };
+    let mut result = check_change(before, after, tenancy, kind, name);
+    if store.apply_version >= GATEWAYS {
+        result = result.and_then(|()| check_ingress(before, after, tenancy, kind, name));
+    }
+    // Check the budget first: validation treats a chain it could not compile as already broken.
+    spent.check().and(result).map_err(|InvalidEntry(problem)| ApplyError::ConfigEntry(problem))
+}
+
+/// Read-only view of the config entries, for validation.
+pub(super) struct ConfigView<'s> {
+    table: &'s Table<ConfigEntry>,
+    /// `None` if the index is stale, in which case the table is scanned.
+    index: Option<&'s ConfigIndex>,
+    apply_version: u32,
+    budget: Option<&'s ChainBudget>,
+}
+
+pub(super) fn config_view(store: &Store) -> ConfigView<'_> {
+    let index = Some(&store.config_index).filter(|index| index.is_current(&store.config));
+    ConfigView { table: &store.config, index, apply_version: store.apply_version, budget: None }
+}
+
+impl Entries for ConfigView<'_> {
+    fn entry(&self, tenancy: &Tenancy, kind: &str, name: &str) -> Option<&ConfigEntry> {
+        self.table.entry(tenancy, kind, name)
+    }
+
+    fn entries(&self, kind: &str) -> Vec<&ConfigEntry> {
+        self.index.map_or_else(|| self.table.entries(kind), |index| index.of_kind(kind))
+    }
+
+    fn max_chain_detours(&self) -> usize {
+        if self.apply_version < CHAIN_DETOURS { usize::MAX } else { self.table.max_chain_detours() }
+    }
+
+    fn chain_budget(&self) -> Option<&ChainBudget> {
+        self.budget
+    }
+}
+
+impl Links for ConfigView<'_> {
+    fn leading_to(&self, kind: &str, service: &ServiceId) -> Vec<&ConfigEntry> {
+        match self.index {
+            Some(index) => index.leading_to(kind, service),
+            None => self.table.leading_to(kind, service),
+        }
+    }
+}
+
+impl Links for Table<ConfigEntry> {}
+
+impl Entries for Table<ConfigEntry> {
+    fn entry(&self, tenancy: &Tenancy, kind: &str, name: &str) -> Option<&ConfigEntry> {
+        self.get(&config_key(tenancy, kind, name)).map(|entry| &**entry)
+    }
+
+    fn entries(&self, kind: &str) -> Vec<&ConfigEntry> {
+        let everywhere = Key::of(&[]);
+        // The kind follows the namespace in the key, so scan once per namespace.
+        let namespaces = self.groups(&everywhere, 2).filter_map(|key| key.parts_exact::<4>());
+        let mut found = Vec::new();
+        for [partition, namespace, ..] in namespaces {
+            let prefix = Key::of(&[&partition, &namespace, kind]);
+            found.extend(self.range(&prefix).map(|(_, row)| &*row.value));
+        }
+        found
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use model::Tenancy;
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::{Applied, Command, Envelope, FORMAT, Reply, RequestId};
+
+    fn apply(store: &mut Store, command: Command) -> Applied {
+        let index = store.index().max(1) + 1;
+        let envelope =
+            Envelope { format: FORMAT, now: index, request_id: RequestId(index, 1), command };
+        store.apply(index, &envelope)
+    }
+
+    fn put(store: &mut Store, json: &Value) -> Applied {
+        let mut entry = ConfigEntry::decode(json).unwrap();
+        entry.set_tenancy(&Tenancy::default());
+        entry.normalise().unwrap();
+        apply(store, Command::ConfigPut { tenancy: Tenancy::default(), entry, cas: None })
+    }
+
+    fn delete(store: &mut Store, kind: &str, name: &str) -> Applied {
+        let (kind, name) = (kind.into(), name.into());
+        apply(store, Command::ConfigDelete { tenancy: Tenancy::default(), kind, name, cas: None })
+    }
+
+    #[test]
+    fn conflicting_write_changes_nothing() {
+        let mut store = Store::default();
+        let subset = json!({"Service": "b", "ServiceSubset": "v1"});
+        let redirect = json!({"Kind": "service-resolver", "Name": "a", "Redirect": subset});
+        let rejected = Applied {
+            reply: Reply::Rejected(ApplyError::ConfigEntry(
+                "service \"b\" does not have a subset named \"v1\"".into(),
+            )),
+            touched: Vec::new(),
+        };
+        assert_eq!(put(&mut store, &redirect), rejected);
+        assert_eq!(store.config.rows.len(), 0);
+        let subsets = json!({"Kind": "service-resolver", "Name": "b", "Subsets": {"v1": {}}});
+        assert_eq!(put(&mut store, &subsets).reply, Reply::Bool(true));
+        assert_eq!(put(&mut store, &redirect).reply, Reply::Bool(true));
+        assert_eq!(delete(&mut store, "service-resolver", "b"), rejected);
+        assert_eq!(store.config.rows.len(), 2);
+        assert_eq!(delete(&mut store, "service-resolver", "a").reply, Reply::Bool(true));
+        assert_eq!(delete(&mut store, "service-resolver", "b").reply, Reply::Bool(true));
+        assert_eq!(delete(&mut store, "service-resolver", "b").reply, Reply::Bool(true));
+        assert_eq!(store.config.rows.len(), 0);
+    }
+}

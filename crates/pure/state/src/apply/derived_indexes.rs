@@ -1,0 +1,50 @@
+//! Maintains the indexes of checks by status and of service names, which keep query cost
+//! proportional to result size. Snapshots of early releases lack them.
+
+use model::{HealthCheck, NodeService, Scope};
+
+use super::transaction::Transaction;
+use crate::{
+    backfill::typical_name,
+    keys::{name_prefix, status_key},
+};
+
+/// Updates `checks_by_status` when a check changes from `before` to `now`; `None` means absent.
+pub(super) fn index_check_status(
+    tx: &mut Transaction<'_>,
+    scope: &Scope,
+    node: &str,
+    before: Option<&HealthCheck>,
+    now: Option<&HealthCheck>,
+) {
+    let [old, new] = [before, now].map(|check| Some(status_key(scope, node, check?)));
+    if let Some(old) = old.filter(|old| Some(old) != new.as_ref()) {
+        tx.remove(|store| &mut store.checks_by_status, &old);
+    }
+    // Written even if the status is unchanged, so that the row's Raft index tracks the check's.
+    if let Some(new) = new {
+        tx.put(|store| &mut store.checks_by_status, new, ());
+    }
+}
+
+/// Updates `service_names` after a change to an instance, which may be the first or last of its
+/// service.
+pub(super) fn index_service_name(tx: &mut Transaction<'_>, scope: &Scope, changed: &NodeService) {
+    if !scope.peer.is_empty() {
+        return;
+    }
+    let key = name_prefix(scope, &changed.namespace, &changed.service);
+    let indexed = tx.store.service_names.get(&key);
+    // A proxy or gateway cannot add a name, so skip scanning the other instances.
+    if indexed.is_none() && !changed.kind.is_empty() {
+        return;
+    }
+    let name = typical_name(tx.store, &key);
+    if indexed.map(|indexed| &**indexed) == name.as_ref() {
+        return;
+    }
+    match name {
+        Some(name) => tx.put(|store| &mut store.service_names, key, name),
+        None => drop(tx.remove(|store| &mut store.service_names, &key)),
+    }
+}

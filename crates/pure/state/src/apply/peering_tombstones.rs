@@ -1,0 +1,94 @@
+//! Tombstones of deleted peerings whose peer may not have been notified yet.
+
+use model::{
+    Timestamp,
+    peering::{Peering, PeeringTombstone, StoredPeering},
+};
+
+use super::transaction::Transaction;
+use crate::{Key, Store, apply_version::PEERING_TOMBSTONES};
+
+/// Maximum age of a tombstone, in nanoseconds: 30 days.
+const RETENTION_NANOS: i64 = 30 * 24 * 60 * 60 * 1_000_000_000;
+/// Maximum number of tombstones. The oldest is evicted first.
+const MAX_TOMBSTONES: usize = 1_024;
+
+/// Records a tombstone for a peering that is about to be removed. An acceptor records one even if
+/// the peer terminated the peering: an earlier dialer, since replaced by another cluster with a
+/// newer token, may still connect.
+pub(super) fn create(tx: &mut Transaction<'_>, row: &StoredPeering) {
+    if tx.store.apply_version < PEERING_TOMBSTONES {
+        return;
+    }
+    let id = Key::of(&[&row.peering.id]);
+    let secret = match row.is_dialer() {
+        false => None,
+        true if !row.peering.state.is_live() => return,
+        true => match tx.store.secrets.get(&id).and_then(|secrets| secrets.active.clone()) {
+            None => return,
+            secret => secret,
+        },
+    };
+    let mut row = StoredPeering {
+        peering: Peering {
+            // Log time, because the retention period is measured from it.
+            deleted_at: Some(Timestamp::from_millis(tx.store.now)),
+            meta: Default::default(),
+            ..row.peering.clone()
+        },
+        manual_addresses: row.manual_addresses.clone(),
+        live: None,
+    };
+    if secret.is_none() {
+        row.peering.peer_ca_pems.clear();
+    }
+    prune(tx);
+    tx.put(|store| &mut store.farewells, id, PeeringTombstone { row, secret });
+}
+
+/// Removes expired tombstones, and the oldest ones while the table is full.
+fn prune(tx: &mut Transaction<'_>) {
+    loop {
+        let rows = &tx.store.farewells.rows;
+        let Some((id, oldest)) = rows.iter().min_by_key(|(_, row)| row.index) else { return };
+        if rows.len() < MAX_TOMBSTONES && is_retained(tx.store, &oldest.value) {
+            return;
+        }
+        let id = id.clone();
+        tx.remove(|store| &mut store.farewells, &id);
+    }
+}
+
+/// Removes a tombstone once the peer has been notified. Returns `true` if there was one.
+pub(super) fn remove(tx: &mut Transaction<'_>, id: &str) -> bool {
+    tx.remove(|store| &mut store.farewells, &Key::of(&[id])).is_some()
+}
+
+/// Removes the dialer tombstones for `peer_id` when that peering is re-established. Their
+/// termination notice would end the new peering.
+pub(super) fn remove_for_peer(tx: &mut Transaction<'_>, peer_id: &str) {
+    let rows = tx.store.farewells.rows.iter();
+    let ids: Vec<Key> = rows
+        .filter(|(_, row)| row.value.secret.is_some())
+        .filter(|(_, row)| &*row.value.row.peering.peer_id == peer_id)
+        .map(|(id, _)| id.clone())
+        .collect();
+    for id in ids {
+        tx.remove(|store| &mut store.farewells, &id);
+    }
+}
+
+/// Returns all unexpired tombstones.
+pub fn all(store: &Store) -> impl Iterator<Item = &PeeringTombstone> {
+    store.farewells.rows.values().map(|row| &*row.value).filter(|row| is_retained(store, row))
+}
+
+/// Returns the unexpired tombstone of the peering with local ID `id`.
+pub fn get<'s>(store: &'s Store, id: &str) -> Option<&'s PeeringTombstone> {
+    store.farewells.get(&Key::of(&[id])).map(|row| &**row).filter(|row| is_retained(store, row))
+}
+
+fn is_retained(store: &Store, tombstone: &PeeringTombstone) -> bool {
+    let deleted_at = tombstone.row.peering.deleted_at.unwrap_or_default();
+    Timestamp::from_millis(store.now).0.saturating_sub(deleted_at.0) < RETENTION_NANOS
+}

@@ -1,0 +1,138 @@
+//! Errors with which the store rejects a command. Messages that clients match on are Consul's.
+
+mod acl;
+
+pub use acl::AclApplyError;
+use model::{Str, TxnError, catalog::VirtualAddressError};
+use serde::{Deserialize, Serialize};
+
+/// The reason why a command was rejected and changed nothing. The HTTP API maps these to status
+/// codes in one table.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub enum ApplyError {
+    /// A registration has a missing or invalid field.
+    #[error("{0}")]
+    Registration(String),
+    /// A check refers to a service instance that does not exist.
+    #[error("Unknown service ID '{service}' for check ID '{check}'")]
+    UnknownService { service: Str, check: Str },
+    /// The node name is held by a node with a different ID.
+    #[error("Node name {node} is reserved by node {id} with name {node} ({address})")]
+    NodeNameTaken { node: Str, id: Str, address: Str },
+    /// The target partition does not exist.
+    #[error("partition \"{0}\" does not exist; create it first: consul partition create -name {0}")]
+    UnknownPartition(Str),
+    /// The target namespace does not exist.
+    #[error(
+        "namespace \"{namespace}\" does not exist in partition \"{partition}\"; create it first: consul namespace create -name {namespace}"
+    )]
+    UnknownNamespace { partition: Str, namespace: Str },
+    /// A write targets a partition or namespace that is being deleted.
+    #[error("{kind} \"{name}\" is being deleted; wait until it is gone to create it again")]
+    TenancyDeleting {
+        /// `partition` or `namespace`.
+        #[serde(rename = "noun")]
+        kind: Str,
+        name: Str,
+    },
+    /// The partition or namespace to create already exists.
+    #[error("{kind} \"{name}\" already exists")]
+    TenancyExists {
+        /// `partition` or `namespace`.
+        #[serde(rename = "noun")]
+        kind: Str,
+        name: Str,
+    },
+    /// The default partition or namespace cannot be changed or deleted.
+    #[error("the {0} \"default\" is built in: it can be neither changed nor deleted")]
+    TenancyBuiltin(Str),
+    /// Invalid partition or namespace name.
+    #[error("{0}")]
+    TenancyName(String),
+    /// An import would exceed the per-peer size limit.
+    #[error(
+        "import refused: the peer's services would take {bytes} bytes here, one peer may take {limit}; export fewer of them"
+    )]
+    PeerTooLarge {
+        /// Approximate size including this import, in bytes.
+        bytes: u64,
+        /// Maximum size, in bytes.
+        limit: u64,
+    },
+    #[error("unknown peering \"{0}\"; it may have been deleted meanwhile")]
+    UnknownPeering(Str),
+    #[error("failed to write peering: cannot write to peering that is marked for deletion")]
+    MarkedForDeletion,
+    /// The peer deleted the peering; a token for it could never be used (peering/T-11).
+    #[error(
+        "failed to write peering: the peer has terminated peering \"{0}\"; delete it first, then generate a token"
+    )]
+    Terminated(Str),
+    /// A token was requested for a peering in which this cluster is the dialer.
+    #[error("cannot create peering with name: \"{0}\"; there is already an established peering")]
+    IsDialer(Str),
+    /// Establishing uses the name of a peering in which this cluster is the acceptor.
+    #[error(
+        "cannot create peering with name: \"{0}\"; there is an existing peering expecting to be dialed"
+    )]
+    IsAcceptor(Str),
+    /// A wrong, used or superseded establishment secret.
+    #[error("invalid peering establishment secret")]
+    EstablishmentSecret,
+    #[error("invalid peering stream secret")]
+    StreamSecret,
+    /// An import from a superseded stream, or for a deleted peering.
+    #[error("import refused: a newer stream of this peering has begun, or the peering was deleted")]
+    StaleEpoch,
+    #[error(transparent)]
+    Acl(#[from] AclApplyError),
+    /// A session, instance or check refers to a node that does not exist.
+    #[error("Missing node registration")]
+    MissingNode,
+    /// A session refers to a check that does not exist.
+    #[error("Missing check '{0}' registration")]
+    MissingCheck(Str),
+    /// A session refers to a critical check.
+    #[error("Check '{0}' is in critical state")]
+    CriticalCheck(Str),
+    #[error("missing session")]
+    MissingSession,
+    /// A lock refers to a session that does not exist.
+    #[error("invalid session {0:?}")]
+    UnknownSession(Str),
+    /// The prepared query to update or delete does not exist.
+    #[error("Cannot modify non-existent prepared query: '{0}'")]
+    UnknownPreparedQuery(Str),
+    /// The prepared query's name is already taken.
+    #[error("{0}")]
+    PreparedQuery(String),
+    /// At least one operation of a transaction failed.
+    #[error("{}", join_txn_errors(.0))]
+    Txn(Vec<TxnError>),
+    /// A retried transaction was already applied, but its result was too large to cache.
+    #[error("the transaction was already applied; its result is no longer available")]
+    #[serde(rename = "TxnForgotten")]
+    TxnResultEvicted,
+    /// The archive to restore is incomplete or unreadable.
+    #[error("nothing was restored: {0}")]
+    Restore(String),
+    /// Invalid manual virtual IPs for a service.
+    #[error(transparent)]
+    VirtualAddress(#[from] VirtualAddressError),
+    /// An invalid `ExportedServices` resource of the v2 API.
+    #[error("{0}")]
+    ServiceExport(String),
+    /// A config entry change conflicts with another entry.
+    #[error("{0}")]
+    ConfigEntry(String),
+}
+
+fn join_txn_errors(errors: &[TxnError]) -> String {
+    let all = errors.iter().map(|error| format!("op {}: {}", error.op_index, error.what));
+    all.collect::<Vec<_>>().join("; ")
+}
+
+/// Rejects an ACL command with this message.
+pub(crate) fn conflict<T>(text: impl Into<String>) -> Result<T, ApplyError> {
+    Err(ApplyError::Acl(AclApplyError::Conflict(text.into())))
+}

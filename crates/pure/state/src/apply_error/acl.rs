@@ -1,0 +1,26 @@
+//! Errors of ACL commands.
+
+use serde::{Deserialize, Serialize};
+
+/// The reason why an ACL command was rejected. The messages are Consul's, because clients match on
+/// them.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub enum AclApplyError {
+    /// The object to delete does not exist.
+    #[error("ACL not found")]
+    NotFound,
+    /// The object conflicts with existing ones.
+    #[error("{0}")]
+    Conflict(String),
+    /// The ACL system is already bootstrapped. Holds the reset index.
+    #[error("Permission denied: ACL bootstrap no longer allowed (reset index: {0})")]
+    Bootstrapped(u64),
+    /// A logout with a token that was not created by a login.
+    #[error("Permission denied: token wasn't created via login")]
+    #[serde(rename = "NoLogin")]
+    NotLoginToken,
+    /// A login that would grant no permissions.
+    #[error("Permission denied")]
+    #[serde(rename = "NoRights")]
+    NoPermissions,
+}

@@ -1,0 +1,125 @@
+//! Parses the `state.bin` of Consul archives (1.14 and later): a sequence of records, each prefixed
+//! with a type byte. [`crate::apply`] converts the records into rows.
+
+mod protobuf;
+mod value;
+
+pub(crate) use protobuf::Message;
+pub(crate) use value::{InvalidMsgpack, Value};
+
+use crate::{ArchiveError, ArchiveSource, framing::Values};
+
+/// Maximum number of msgpack values in one record. Each takes about 50 bytes when it is decoded.
+const MAX_RECORD_ITEMS: u64 = 2 << 20;
+
+/// The types of records.
+pub(crate) mod kinds {
+    pub(crate) const REGISTER: u8 = 0;
+    pub(crate) const KEY: u8 = 2;
+    pub(crate) const SESSION: u8 = 3;
+    pub(crate) const COORDINATES: u8 = 6;
+    pub(crate) const PREPARED_QUERY: u8 = 7;
+    pub(crate) const AUTOPILOT: u8 = 9;
+    pub(crate) const CA_ROOT: u8 = 13;
+    pub(crate) const CA_PROVIDER: u8 = 14;
+    pub(crate) const CA_CONFIG: u8 = 15;
+    pub(crate) const INDEX: u8 = 16;
+    pub(crate) const ACL_TOKEN: u8 = 17;
+    pub(crate) const ACL_POLICY: u8 = 19;
+    pub(crate) const CONFIG_ENTRY: u8 = 22;
+    pub(crate) const ACL_ROLE: u8 = 23;
+    pub(crate) const ACL_BINDING_RULE: u8 = 25;
+    pub(crate) const ACL_AUTH_METHOD: u8 = 27;
+    pub(crate) const VIRTUAL_ADDRESS: u8 = 32;
+    pub(crate) const PEERING: u8 = 35;
+    pub(crate) const PEERING_BUNDLE: u8 = 38;
+    pub(crate) const PEERING_SECRETS: u8 = 40;
+
+    /// Returns `true` if records of this type may hold secrets such as tokens or private keys.
+    pub(crate) const fn has_secret(kind: u8) -> bool {
+        // 29: chunks of any large write. 31: system metadata, including the server management
+        // token.
+        matches!(
+            kind,
+            PREPARED_QUERY
+                | 29
+                | 31
+                | CA_CONFIG
+                | CA_PROVIDER
+                | ACL_TOKEN
+                | ACL_AUTH_METHOD
+                | CONFIG_ENTRY
+                | PEERING_SECRETS
+        )
+    }
+
+    /// Returns the type's name as Consul displays it.
+    pub(crate) const fn name(kind: u8) -> &'static str {
+        match kind {
+            REGISTER => "Register",
+            KEY => "KVS",
+            SESSION => "Session",
+            5 => "Tombstone",
+            COORDINATES => "CoordinateBatchUpdate",
+            PREPARED_QUERY => "PreparedQuery",
+            AUTOPILOT => "Autopilot",
+            12 => "Intention",
+            CA_ROOT => "ConnectCA",
+            CA_PROVIDER => "ConnectCAProviderState",
+            CA_CONFIG => "ConnectCAConfig",
+            INDEX => "Index",
+            ACL_TOKEN => "ACLToken",
+            ACL_POLICY => "ACLPolicy",
+            CONFIG_ENTRY => "ConfigEntry",
+            ACL_ROLE => "ACLRole",
+            ACL_BINDING_RULE => "ACLBindingRule",
+            ACL_AUTH_METHOD => "ACLAuthMethod",
+            29 => "ChunkingState",
+            30 => "FederationState",
+            31 => "SystemMetadata",
+            VIRTUAL_ADDRESS => "ServiceVirtualIP",
+            33 => "FreeVirtualIP",
+            PEERING => "Peering",
+            PEERING_BUNDLE => "PeeringTrustBundle",
+            PEERING_SECRETS => "PeeringSecrets",
+            42 => "Resource",
+            _ => "unknown",
+        }
+    }
+}
+
+/// The records of a `state.bin`, read one at a time.
+pub(crate) struct Records<'s> {
+    /// Highest index, from the header.
+    pub(crate) last_index: u64,
+    /// Size of the header in bytes.
+    pub(crate) header_size: u64,
+    values: Values<'s>,
+    current: Vec<u8>,
+}
+
+impl<'s> Records<'s> {
+    pub(crate) fn open(state: &'s dyn ArchiveSource) -> Result<Self, ArchiveError> {
+        let unreadable = |error| ArchiveError::from_row_error(&error);
+        let mut values = Values::new(state.open().map_err(unreadable)?);
+        let mut current = Vec::new();
+        values.copy(&mut current, MAX_RECORD_ITEMS).map_err(unreadable)?;
+        let last_index = decode(&current)?.get("LastIndex").and_then(Value::number);
+        let last_index = last_index.ok_or_else(ArchiveError::bad_rows)?;
+        Ok(Self { last_index, header_size: current.len() as u64, values, current })
+    }
+
+    /// Reads the next record's type (one of [`kinds`]) and encoded value.
+    pub(crate) fn read_next(&mut self) -> Result<Option<(u8, &[u8])>, ArchiveError> {
+        let unreadable = |error| ArchiveError::from_row_error(&error);
+        let Some(kind) = self.values.byte().map_err(unreadable)? else { return Ok(None) };
+        self.current.clear();
+        self.values.copy(&mut self.current, MAX_RECORD_ITEMS).map_err(unreadable)?;
+        Ok(Some((kind, &self.current)))
+    }
+}
+
+/// Decodes a record's value.
+pub(crate) fn decode(mut encoded: &[u8]) -> Result<Value<'_>, ArchiveError> {
+    Value::read(&mut encoded).map_err(|InvalidMsgpack| ArchiveError::bad_rows())
+}

@@ -1,0 +1,86 @@
+//! Minimal protobuf decoder for Consul's peering records. Fields are accessed by number.
+
+use super::InvalidMsgpack;
+
+/// A decoded message: its varint and length-delimited fields, in wire order.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Message<'b> {
+    numbers: Vec<(u64, u64)>,
+    bytes: Vec<(u64, &'b [u8])>,
+}
+
+impl<'b> Message<'b> {
+    pub(crate) fn read(mut from: &'b [u8]) -> Result<Self, InvalidMsgpack> {
+        let mut message = Self::default();
+        while !from.is_empty() {
+            let key = number(&mut from)?;
+            let field = key >> 3;
+            match key & 7 {
+                0 => message.numbers.push((field, number(&mut from)?)),
+                2 => {
+                    let length = usize::try_from(number(&mut from)?).map_err(|_| InvalidMsgpack)?;
+                    message.bytes.push((field, skip(&mut from, length)?));
+                }
+                1 => drop(skip(&mut from, 8)?),
+                5 => drop(skip(&mut from, 4)?),
+                _ => return Err(InvalidMsgpack),
+            }
+        }
+        Ok(message)
+    }
+
+    /// Returns a varint field, or 0 if absent.
+    pub(crate) fn number(&self, field: u64) -> u64 {
+        self.numbers.iter().rfind(|(number, _)| *number == field).map_or(0, |(_, value)| *value)
+    }
+
+    /// Returns a string field, or `""` if absent.
+    pub(crate) fn text(&self, field: u64) -> &'b str {
+        self.texts(field).last().unwrap_or_default()
+    }
+
+    pub(crate) fn texts(&self, field: u64) -> impl Iterator<Item = &'b str> {
+        self.all(field).map(|bytes| std::str::from_utf8(bytes).unwrap_or_default())
+    }
+
+    /// Returns a nested message, or an empty one if absent.
+    pub(crate) fn message(&self, field: u64) -> Result<Self, InvalidMsgpack> {
+        self.all(field).last().map_or_else(|| Ok(Self::default()), Self::read)
+    }
+
+    /// Returns the entries of a `map<string, string>` field.
+    pub(crate) fn pairs<T: FromIterator<(model::Str, model::Str)>>(
+        &self,
+        field: u64,
+    ) -> Result<T, InvalidMsgpack> {
+        let pair = |bytes| Self::read(bytes).map(|pair| (pair.text(1).into(), pair.text(2).into()));
+        self.all(field).map(pair).collect()
+    }
+
+    /// Returns `true` if the length-delimited field is present.
+    pub(crate) fn has(&self, field: u64) -> bool {
+        self.all(field).next().is_some()
+    }
+
+    fn all(&self, field: u64) -> impl Iterator<Item = &'b [u8]> {
+        self.bytes.iter().filter(move |(number, _)| *number == field).map(|(_, bytes)| *bytes)
+    }
+}
+
+fn number(from: &mut &[u8]) -> Result<u64, InvalidMsgpack> {
+    let mut number = 0;
+    for shift in (0..64).step_by(7) {
+        let byte = skip(from, 1)?[0];
+        number |= u64::from(byte & 127) << shift;
+        if byte < 128 {
+            return Ok(number);
+        }
+    }
+    Err(InvalidMsgpack)
+}
+
+fn skip<'b>(from: &mut &'b [u8], length: usize) -> Result<&'b [u8], InvalidMsgpack> {
+    let (taken, rest) = from.split_at_checked(length).ok_or(InvalidMsgpack)?;
+    *from = rest;
+    Ok(taken)
+}

@@ -1,0 +1,270 @@
+//! Decoder for the msgpack that Consul writes. Strings, bytes and times share one wire type, and
+//! structs are maps of all their fields.
+
+use serde_json::{Map, Number, json};
+
+/// The input is not valid msgpack.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct InvalidMsgpack;
+
+/// Maximum nesting depth. Consul's values nest about 20 levels deep.
+const MAX_DEPTH: usize = 64;
+/// Seconds from Go's epoch (year 1) to the Unix epoch.
+const GO_EPOCH_OFFSET_SECS: i64 = 62_135_596_800;
+
+/// Record fields that hold binary data instead of text.
+const BINARY_FIELDS: [&[u8]; 3] = [b"Hash", b"IP", b"Value"];
+
+/// A msgpack value. Strings and bytes borrow from the archive.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Value<'b> {
+    Nil,
+    Bool(bool),
+    Number(i128),
+    Float(f64),
+    Bytes(&'b [u8]),
+    List(Vec<Self>),
+    /// Keys are strings, except in one kind of entry, which is not imported.
+    Map(Vec<(&'b [u8], Self)>),
+}
+
+impl<'b> Value<'b> {
+    /// Decodes one value from the front of `input` and advances it.
+    pub(crate) fn read(input: &mut &'b [u8]) -> Result<Self, InvalidMsgpack> {
+        Self::read_nested(input, 0)
+    }
+
+    fn read_nested(input: &mut &'b [u8], depth: usize) -> Result<Self, InvalidMsgpack> {
+        if depth > MAX_DEPTH {
+            return Err(InvalidMsgpack);
+        }
+        let [head] = *take(input, 1)? else { return Err(InvalidMsgpack) };
+        let bytes = |input: &mut &'b [u8], length| take(input, length).map(Self::Bytes);
+        Ok(match head {
+            0x00..=0x7f => Self::Number(head.into()),
+            0x80..=0x8f => Self::map(input, usize::from(head & 15), depth)?,
+            0x90..=0x9f => Self::list(input, usize::from(head & 15), depth)?,
+            0xa0..=0xbf => bytes(input, usize::from(head & 31))?,
+            0xc0 => Self::Nil,
+            0xc2 | 0xc3 => Self::Bool(head == 0xc3),
+            0xc4 | 0xd9 => {
+                let length = length(input, 1)?;
+                bytes(input, length)?
+            }
+            0xc5 | 0xda => {
+                let length = length(input, 2)?;
+                bytes(input, length)?
+            }
+            0xc6 | 0xdb => {
+                let length = length(input, 4)?;
+                bytes(input, length)?
+            }
+            0xca => Self::Float(f32::from_bits(unsigned(input, 4)? as u32).into()),
+            0xcb => Self::Float(f64::from_bits(unsigned(input, 8)?)),
+            0xcc..=0xcf => Self::Number(unsigned(input, 1 << (head - 0xcc))?.into()),
+            0xd0..=0xd3 => {
+                let size = 1 << (head - 0xd0);
+                let unused = 64 - 8 * size as u32;
+                // Sign-extend from the highest bit.
+                Self::Number(((unsigned(input, size)? << unused) as i64 >> unused).into())
+            }
+            0xdc | 0xdd => {
+                let length = length(input, if head == 0xdc { 2 } else { 4 })?;
+                Self::list(input, length, depth)?
+            }
+            0xde | 0xdf => {
+                let length = length(input, if head == 0xde { 2 } else { 4 })?;
+                Self::map(input, length, depth)?
+            }
+            0xe0..=0xff => Self::Number((head as i8).into()),
+            _ => return Err(InvalidMsgpack),
+        })
+    }
+
+    fn list(input: &mut &'b [u8], length: usize, depth: usize) -> Result<Self, InvalidMsgpack> {
+        // Each item takes at least one byte, so a forged length cannot force a large allocation.
+        let mut items = Vec::with_capacity(length.min(input.len()).min(1_024));
+        for _ in 0..length {
+            items.push(Self::read_nested(input, depth + 1)?);
+        }
+        Ok(Self::List(items))
+    }
+
+    fn map(input: &mut &'b [u8], length: usize, depth: usize) -> Result<Self, InvalidMsgpack> {
+        let mut items = Vec::with_capacity(length.min(input.len()).min(1_024));
+        for _ in 0..length {
+            let key = match Self::read_nested(input, depth + 1)? {
+                Self::Bytes(key) => key,
+                _ => &[],
+            };
+            items.push((key, Self::read_nested(input, depth + 1)?));
+        }
+        Ok(Self::Map(items))
+    }
+
+    /// Returns the named field of a struct.
+    pub(crate) fn get(&self, name: &str) -> Option<&Self> {
+        let Self::Map(fields) = self else { return None };
+        fields.iter().find(|(key, _)| *key == name.as_bytes()).map(|(_, value)| value)
+    }
+
+    /// Returns the value as a non-negative integer.
+    pub(crate) fn number(&self) -> Option<u64> {
+        match self {
+            Self::Number(number) => (*number).try_into().ok(),
+            _ => None,
+        }
+    }
+
+    pub(crate) const fn bytes(&self) -> Option<&'b [u8]> {
+        match self {
+            Self::Bytes(bytes) => Some(bytes),
+            _ => None,
+        }
+    }
+
+    /// Returns a string field, or `""` if it is missing.
+    pub(crate) fn text(&self, name: &str) -> &'b str {
+        let bytes = self.get(name).and_then(Self::bytes).unwrap_or_default();
+        std::str::from_utf8(bytes).unwrap_or_default()
+    }
+
+    /// Returns the name of a text field, at any depth, that is not valid UTF-8.
+    pub(crate) fn field_with_invalid_text(&self) -> Option<&'b [u8]> {
+        let Self::Map(fields) = self else { return None };
+        let mut texts = fields.iter().filter(|(name, _)| !BINARY_FIELDS.contains(name));
+        texts.find_map(|(name, value)| value.invalid_text_in(name))
+    }
+
+    fn invalid_text_in(&self, field: &'b [u8]) -> Option<&'b [u8]> {
+        match self {
+            Self::List(items) => items.iter().find_map(|item| item.invalid_text_in(field)),
+            Self::Map(fields) => {
+                fields.iter().find_map(|(name, value)| match std::str::from_utf8(name) {
+                    Ok(_) => value.invalid_text_in(name),
+                    Err(_) => Some(field),
+                })
+            }
+            other => other.is_binary().then_some(field),
+        }
+    }
+
+    /// Returns `true` for bytes that are neither UTF-8 nor a time.
+    fn is_binary(&self) -> bool {
+        let is_binary = |bytes| time(bytes).is_none() && std::str::from_utf8(bytes).is_err();
+        self.bytes().is_some_and(is_binary)
+    }
+
+    /// Converts to the JSON of Consul's API: times become strings, and invalid UTF-8 in text
+    /// becomes U+FFFD. Nil fields and binary data are omitted.
+    pub(crate) fn json(&self) -> Option<serde_json::Value> {
+        if self.is_binary() { None } else { self.convert_to_json(false) }
+    }
+
+    /// Converts recursively. Inside free-form settings (`is_free_form`), `null` is preserved.
+    fn convert_to_json(&self, is_free_form: bool) -> Option<serde_json::Value> {
+        Some(match self {
+            Self::Nil if is_free_form => serde_json::Value::Null,
+            Self::Nil => return None,
+            Self::Bool(flag) => json!(flag),
+            Self::Number(number) => match u64::try_from(*number) {
+                Ok(number) => json!(number),
+                Err(_) => json!(i64::try_from(*number).ok()?),
+            },
+            // Numbers that came from JSON are all stored as floats.
+            Self::Float(float) if float.fract() == 0.0 && float.abs() < 1e15 => {
+                json!(*float as i64)
+            }
+            Self::Float(float) => Number::from_f64(*float)?.into(),
+            Self::Bytes(bytes) => match time(bytes) {
+                Some(time) => json!(time?),
+                None => json!(String::from_utf8_lossy(bytes)),
+            },
+            Self::List(items) => {
+                items.iter().filter_map(|item| item.convert_to_json(is_free_form)).collect()
+            }
+            Self::Map(fields) => {
+                let field = |(key, value): &(&[u8], Self)| {
+                    if BINARY_FIELDS.contains(key) && value.is_binary() {
+                        return None;
+                    }
+                    let is_free_form = is_free_form
+                        || matches!(*key, b"Config" | b"Arguments") && *value != Self::Nil;
+                    Some((
+                        String::from_utf8_lossy(key).into_owned(),
+                        value.convert_to_json(is_free_form)?,
+                    ))
+                };
+                fields.iter().filter_map(field).collect::<Map<_, _>>().into()
+            }
+        })
+    }
+}
+
+/// Parses a time in Go's binary encoding. Returns `None` if the bytes are not a time, and
+/// `Some(None)` for the zero time, which means "never".
+fn time(bytes: &[u8]) -> Option<Option<model::Timestamp>> {
+    // Version 2 has one more byte, for the seconds of a zone's offset.
+    if !matches!((bytes, bytes.len()), ([1, 0, ..], 15) | ([2, 0, ..], 16)) {
+        return None;
+    }
+    let seconds = i64::from_be_bytes(bytes[1..9].try_into().ok()?);
+    let nanos = i32::from_be_bytes(bytes[9..13].try_into().ok()?);
+    let unix_seconds = seconds.checked_sub(GO_EPOCH_OFFSET_SECS).filter(|_| seconds != 0);
+    Some(unix_seconds.and_then(|unix_seconds| {
+        unix_seconds.checked_mul(1_000_000_000)?.checked_add(nanos.into()).map(model::Timestamp)
+    }))
+}
+
+fn take<'b>(input: &mut &'b [u8], length: usize) -> Result<&'b [u8], InvalidMsgpack> {
+    let (taken, rest) = input.split_at_checked(length).ok_or(InvalidMsgpack)?;
+    *input = rest;
+    Ok(taken)
+}
+
+fn unsigned(input: &mut &[u8], size: usize) -> Result<u64, InvalidMsgpack> {
+    Ok(take(input, size)?.iter().fold(0, |number, byte| number << 8 | u64::from(*byte)))
+}
+
+fn length(input: &mut &[u8], size: usize) -> Result<usize, InvalidMsgpack> {
+    unsigned(input, size)?.try_into().map_err(|_| InvalidMsgpack)
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use serde_json::json;
+
+    use super::*;
+
+    fn read(mut bytes: &[u8]) -> Option<serde_json::Value> {
+        let value = Value::read(&mut bytes).unwrap();
+        assert_eq!(bytes, b"");
+        value.json()
+    }
+
+    #[test]
+    fn converts_numbers_strings_and_times_to_api_json() {
+        assert_eq!(read(b"\x82\xa1a\xcd\x01\x00\xa1b\xc0"), Some(json!({"a": 256})));
+        assert_eq!(
+            read(b"\x93\xff\xd1\xff\x00\xcb\x40\xa0\0\0\0\0\0\0"),
+            Some(json!([-1, -256, 2_048]))
+        );
+        assert_eq!(read(b"\xda\x00\x02hi"), Some(json!("hi")));
+        assert_eq!(read(b"\xa2\xff\xfe"), None, "binary data is omitted");
+        let time = b"\xaf\x01\0\0\0\x0e\x77\x91\xf7\x01\0\0\0\0\xff\xff";
+        assert_eq!(read(time), Some(json!("1970-01-01T00:00:01Z")));
+        let time = b"\xb0\x02\0\0\0\x0e\x77\x91\xf7\x01\0\0\0\0\0\x01\x1e";
+        assert_eq!(read(time), Some(json!("1970-01-01T00:00:01Z")));
+        assert_eq!(read(b"\xaf\x01\0\0\0\0\0\0\0\0\0\0\0\0\xff\xff"), None, "never");
+    }
+
+    proptest! {
+        #[test]
+        fn arbitrary_bytes_do_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..99)) {
+            if let Ok(value) = Value::read(&mut &bytes[..]) {
+                value.json();
+            }
+        }
+    }
+}

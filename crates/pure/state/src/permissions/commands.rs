@@ -1,0 +1,271 @@
+//! The ACL permissions that each command requires.
+
+use model::{
+    HealthCheck, Namespace, NodeCoordinate, NodeService, PreparedQuery, Scope, ServiceExport, Str,
+    Tenancy,
+    acl::{Access::Write, Permission, Required, Resource},
+    catalog::{Deregistration, Registration, ReservedCheckId},
+    config_entry::permissions::{to_delete, to_write},
+    tenancy::DEFAULT,
+};
+
+use super::txn::operation_permissions;
+use crate::{
+    Command, Key, Store,
+    keys::{check_key, node_key, query_key, service_export_key, service_key},
+};
+
+impl Command {
+    /// Returns the permissions that the command requires, given the current `store`. Overwriting a
+    /// service under a new name requires permission on both names.
+    pub fn requires(&self, store: &Store) -> Required {
+        match self {
+            Self::Register(registration) => to_register(registration, store),
+            Self::Deregister(deregistration) => to_deregister(deregistration, store),
+            Self::KvPut { entry, .. } | Self::KvAcquire { entry } | Self::KvRelease { entry } => {
+                Permission::named(Resource::Key, Write, &entry.tenancy(), &entry.key)
+            }
+            Self::KvDelete { tenancy, key, recurse: false, .. } => {
+                Permission::named(Resource::Key, Write, tenancy, key)
+            }
+            Self::KvDelete { tenancy, key, recurse: true, .. } => {
+                Permission::prefixed(Resource::Key, Write, tenancy, key)
+            }
+            Self::SessionCreate(session) => {
+                Permission::named(Resource::Session, Write, &session.tenancy(), &session.node)
+            }
+            Self::SessionDestroy { tenancy, id } => to_end_session(tenancy, id, store),
+            Self::PreparedQueryDelete { partition, id } => to_change_query(partition, id, store),
+            Self::CoordinatesPut(rows) => {
+                let to_write =
+                    |row: &NodeCoordinate| to_write_node(&Scope::local(&row.partition), &row.node);
+                Required::All(rows.iter().map(to_write).collect())
+            }
+            Self::Txn(operations) => Required::All(
+                operations
+                    .iter()
+                    .map(|operation| operation_permissions(operation, store))
+                    .collect(),
+            ),
+            Self::ConfigPut { tenancy, entry, .. } => to_write(tenancy, entry),
+            Self::ConfigDelete { tenancy, kind, name, .. } => to_delete(tenancy, kind, name),
+            Self::PartitionPut { .. }
+            | Self::PartitionDelete { .. }
+            | Self::AutopilotPut { .. } => {
+                Permission::unnamed(Resource::Operator, Write, &Tenancy::default())
+            }
+            Self::NodeForceLeave { partition, .. } => operator_write(partition),
+            Self::NamespacePut { namespace, .. }
+                if !namespace.acls.is_empty() || has_defaults(namespace, store) =>
+            {
+                // ACL defaults grant permissions to every token in the namespace, and removing them
+                // can lift a deny rule.
+                let tenancy = Tenancy::of_partition(&namespace.partition);
+                let acl_write = Permission::unnamed(Resource::Acl, Write, &tenancy);
+                Required::All(vec![operator_write(&namespace.partition), acl_write])
+            }
+            Self::NamespacePut { namespace, .. } => operator_write(&namespace.partition),
+            Self::NamespaceDelete { tenancy } => operator_write(&tenancy.partition),
+            Self::PeeringDelete { partition, .. } => {
+                Permission::unnamed(Resource::Peering, Write, &Tenancy::of_partition(partition))
+            }
+            Self::VirtualAddressesPut { tenancy, .. } => Permission::unnamed(
+                Resource::Mesh,
+                Write,
+                &Tenancy::of_partition(&tenancy.partition),
+            ),
+            Self::ServiceExportPut { export, .. } => {
+                let stored = to_change_exports(&export.tenancy(), &export.name, store);
+                Required::All(vec![to_export(export), stored])
+            }
+            Self::ServiceExportDelete { tenancy, name, .. } => {
+                to_change_exports(tenancy, name, store)
+            }
+            Self::Acl(command) => command.requires(),
+            // Only servers propose these, from RPC operations and leader tasks.
+            Self::SessionsExpire { .. }
+            | Self::PreparedQueryPut { .. }
+            | Self::TenancyCleanup { .. }
+            | Self::CaInitialise(_)
+            | Self::CaReplace { .. }
+            | Self::PeeringGenerate { .. }
+            | Self::PeeringExchange { .. }
+            | Self::PeeringPromote { .. }
+            | Self::PeeringEstablish { .. }
+            | Self::PeeringTerminate { .. }
+            | Self::PeeringCleanup { .. }
+            | Self::TrustBundlePut { .. }
+            | Self::PeeringAddresses { .. }
+            | Self::ImportBegin { .. }
+            | Self::ReplaceImported { .. }
+            | Self::RetainImported { .. }
+            | Self::ReapTombstones { .. }
+            | Self::RestorePart { .. }
+            | Self::Restore { .. }
+            | Self::NodesExpire
+            | Self::RaiseApplyVersion { .. } => Required::ServerOnly,
+        }
+    }
+}
+
+/// Returns `true` if the stored namespace has default policies or roles.
+fn has_defaults(namespace: &Namespace, store: &Store) -> bool {
+    let stored = store.namespaces.get(&Key::of(&[&namespace.partition, &namespace.name]));
+    stored.is_some_and(|stored| !stored.acls.is_empty())
+}
+
+/// Requires `service:write` on every exported service.
+fn to_export(export: &ServiceExport) -> Required {
+    let tenancy = export.tenancy();
+    let service = |name: &Str| Permission::named(Resource::Service, Write, &tenancy, name);
+    Required::All(export.services.iter().map(service).collect())
+}
+
+/// Requires `service:write` on every service of the stored export, if there is one.
+fn to_change_exports(tenancy: &Tenancy, name: &str, store: &Store) -> Required {
+    let stored = store.service_exports.get(&service_export_key(tenancy, name));
+    stored.map_or(Required::Nothing, |export| to_export(export))
+}
+
+fn operator_write(partition: &str) -> Required {
+    Permission::unnamed(Resource::Operator, Write, &Tenancy::of_partition(partition))
+}
+
+pub(super) fn to_write_node(scope: &Scope, node: &Str) -> Required {
+    Permission::named(Resource::Node, Write, &Tenancy::of_partition(&scope.partition), node)
+}
+
+pub(super) fn to_write_service(scope: &Scope, namespace: &Str, name: &Str) -> Required {
+    let tenancy = Tenancy { partition: scope.partition.clone(), namespace: namespace.clone() };
+    Permission::named(Resource::Service, Write, &tenancy, name)
+}
+
+/// Requires `session:write` on the session's node, or nothing if the session does not exist.
+pub(super) fn to_end_session(tenancy: &Tenancy, id: &str, store: &Store) -> Required {
+    store.session(tenancy, id).map_or(Required::Nothing, |session| {
+        Permission::named(Resource::Session, Write, tenancy, &session.node)
+    })
+}
+
+/// Requires `query:write` on the name. For an unnamed query, knowing the ID is sufficient.
+pub(super) fn to_write_query(query: &PreparedQuery) -> Required {
+    match query.is_named() {
+        true => Permission::named(
+            Resource::Query,
+            Write,
+            &Tenancy::of_partition(&query.partition),
+            &query.name,
+        ),
+        false => Required::Nothing,
+    }
+}
+
+/// Requires write access to the stored query, or nothing if it does not exist.
+fn to_change_query(partition: &str, id: &str, store: &Store) -> Required {
+    let stored = store.prepared_queries.get(&query_key(partition, id));
+    stored.map_or(Required::Nothing, |query| to_write_query(query))
+}
+
+impl Store {
+    /// Returns the permissions required to write a prepared query: on its new name and on its
+    /// stored one.
+    pub fn required_for_query(&self, query: &PreparedQuery) -> Required {
+        let stored = to_change_query(&query.partition, &query.id, self);
+        Required::All(vec![to_write_query(query), stored])
+    }
+}
+
+/// An unchanged node needs no permission. A rename deletes the old node, so it requires
+/// `node:write` on both names.
+fn to_register(registration: &Registration, store: &Store) -> Required {
+    let Registration { scope, node, skip_node_update, service, checks } = registration;
+    let mut required = Vec::new();
+    let stored = store.nodes.get(&node_key(scope, &node.node));
+    if stored.is_none_or(|stored| !skip_node_update && !stored.is_unchanged_by(node)) {
+        required.push(to_write_node(scope, &node.node));
+        let replaced = crate::node_ids::replaced_by(store, scope, node);
+        required.extend(replaced.iter().map(|former| to_write_node(scope, &former.node)));
+    }
+    if let Some(service) = service {
+        required.push(to_write_service(scope, &service.namespace, &service.service));
+        let destination = &service.proxy.destination_service_name;
+        if !destination.is_empty() {
+            required.push(to_write_service(scope, &service.namespace, destination));
+        }
+        let stored =
+            service_row(store, scope, &node.node, &service.namespace, service.effective_id());
+        if let Some(replaced_service) = stored.filter(|stored| stored.service != service.service) {
+            required.push(to_write_service(
+                scope,
+                &replaced_service.namespace,
+                &replaced_service.service,
+            ));
+        }
+    }
+    let check_requirement =
+        |check: &HealthCheck| to_write_check(store, scope, &node.node, check, service.as_ref());
+    required.extend(checks.iter().map(check_requirement));
+    Required::All(required)
+}
+
+/// Requires write access to the check's service, or to the node for a node check. Replacing a check
+/// with the same ID also requires access to that one. `service` is registered along with the check.
+pub(super) fn to_write_check(
+    store: &Store,
+    scope: &Scope,
+    node: &Str,
+    check: &HealthCheck,
+    service: Option<&NodeService>,
+) -> Required {
+    let key = |namespace: &str, id: &str| service_key(scope, node, namespace, id);
+    let to_write_subject = |check: &HealthCheck| {
+        if check.service_id.is_empty() {
+            return to_write_node(scope, node);
+        }
+        let target_key = key(&check.namespace, &check.service_id);
+        let stored = store.services.get(&target_key).map(|row| &**row);
+        let registered =
+            service.filter(|service| key(&service.namespace, service.effective_id()) == target_key);
+        let name = registered.or(stored).map_or(&check.service_name, |service| &service.service);
+        to_write_service(scope, &check.namespace, name)
+    };
+    let mut required = vec![to_write_subject(check)];
+    if ReservedCheckId::is_foreign(check.effective_id(), &check.service_id) {
+        required.push(to_write_node(scope, node));
+    }
+    // Node checks are stored in the default namespace, regardless of the request.
+    for namespace in [&*check.namespace, DEFAULT] {
+        let is_target = namespace == &*check.namespace || check.service_id.is_empty();
+        let stored = store.checks.get(&check_key(scope, node, namespace, check.effective_id()));
+        if let Some(stored) = stored.filter(|_| is_target) {
+            // `node:write` covers everything on the node.
+            required
+                .push(Required::Any(vec![to_write_node(scope, node), to_write_subject(stored)]));
+        }
+    }
+    Required::All(required)
+}
+
+/// Requires write access to the service or to the node; `node:write` covers everything on the node.
+fn to_deregister(deregistration: &Deregistration, store: &Store) -> Required {
+    let Deregistration { scope, node, namespace, service_id, check_id } = deregistration;
+    let node_write = to_write_node(scope, node);
+    let check = store.checks.get(&check_key(scope, node, namespace, check_id));
+    let check_service_id = check.map(|check| &check.service_id).filter(|_| service_id.is_empty());
+    match service_row(store, scope, node, namespace, check_service_id.unwrap_or(service_id)) {
+        Some(service) => {
+            Required::Any(vec![node_write, to_write_service(scope, namespace, &service.service)])
+        }
+        None => node_write,
+    }
+}
+
+pub(super) fn service_row<'s>(
+    store: &'s Store,
+    scope: &Scope,
+    node: &str,
+    namespace: &str,
+    id: &str,
+) -> Option<&'s NodeService> {
+    store.services.get(&service_key(scope, node, namespace, id)).map(|row| &**row)
+}

@@ -1,0 +1,139 @@
+//! The ACL permissions that each transaction operation requires.
+
+use model::{
+    Scope, TxnOperation, TxnResult,
+    acl::{
+        Access::{Read, Write},
+        Authorizer, Permission, Required, Resource,
+    },
+    txn::{CatalogVerb, KvVerb},
+};
+
+use super::commands::{
+    service_row, to_end_session, to_write_check, to_write_node, to_write_service,
+};
+use crate::query::AclVisible;
+use crate::{
+    Store,
+    apply::txn::catalog::find_node,
+    keys::{check_key, service_key},
+};
+
+/// Returns the permissions without which the whole transaction is rejected. Reads need none,
+/// because their results are filtered.
+pub(super) fn operation_permissions(operation: &TxnOperation, store: &Store) -> Required {
+    match operation {
+        TxnOperation::Kv(verb, entry) => {
+            let tenancy = entry.tenancy();
+            match verb {
+                KvVerb::Get | KvVerb::GetOrEmpty | KvVerb::GetTree => Required::Nothing,
+                // The outcome of these checks reveals information about the key.
+                KvVerb::CheckIndex | KvVerb::CheckSession => {
+                    Permission::named(Resource::Key, Read, &tenancy, &entry.key)
+                }
+                KvVerb::DeleteTree => {
+                    Permission::prefixed(Resource::Key, Write, &tenancy, &entry.key)
+                }
+                KvVerb::Set
+                | KvVerb::Cas
+                | KvVerb::Lock
+                | KvVerb::Unlock
+                | KvVerb::CheckNotExists
+                | KvVerb::Delete
+                | KvVerb::DeleteCas => {
+                    Permission::named(Resource::Key, Write, &tenancy, &entry.key)
+                }
+            }
+        }
+        TxnOperation::Node(CatalogVerb::Get, _)
+        | TxnOperation::Service(CatalogVerb::Get, ..)
+        | TxnOperation::Check(CatalogVerb::Get, _) => Required::Nothing,
+        TxnOperation::Node(CatalogVerb::Set | CatalogVerb::Cas, node) => {
+            // Every holder of the ID: an earlier operation can turn this one into a rename.
+            let scope = Scope::local(&node.partition);
+            let others = crate::node_ids::other_nodes_with_id(store, &scope, node);
+            let names = std::iter::once(&node.node).chain(others.iter().map(|other| &other.node));
+            Required::All(names.map(|name| to_write_node(&scope, name)).collect())
+        }
+        TxnOperation::Node(_, node) => to_write_node(&Scope::local(&node.partition), &node.node),
+        TxnOperation::Service(_, node, service) => {
+            let scope = Scope::local(&service.partition);
+            let stored =
+                service_row(store, &scope, node, &service.namespace, service.effective_id());
+            let destination = &service.proxy.destination_service_name;
+            let names = [Some(&service.service), Some(destination), stored.map(|row| &row.service)];
+            let named = names.into_iter().flatten().filter(|name| !name.is_empty());
+            Required::All(
+                named.map(|name| to_write_service(&scope, &service.namespace, name)).collect(),
+            )
+        }
+        TxnOperation::Check(_, check) => {
+            to_write_check(store, &Scope::local(&check.partition), &check.node, check, None)
+        }
+        TxnOperation::EndSession(tenancy, id) => to_end_session(tenancy, id, store),
+    }
+}
+
+/// The effect of ACLs on a transaction operation that reads one row.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TxnVisibility {
+    /// The operation runs normally, or is not such a read.
+    Visible,
+    /// The row is reported as not found.
+    Absent,
+    /// The row is hidden, including whether it exists.
+    Denied,
+}
+
+impl Store {
+    /// Returns the visibility of the row that the operation reads. For a hidden row, the result
+    /// depends on the request alone.
+    pub fn txn_visibility(
+        &self,
+        operation: &TxnOperation,
+        authorizer: &Authorizer,
+    ) -> TxnVisibility {
+        let (stored, requested) = match operation {
+            TxnOperation::Kv(KvVerb::Get, entry) => {
+                return if entry.is_visible_to(authorizer) {
+                    TxnVisibility::Visible
+                } else {
+                    TxnVisibility::Denied
+                };
+            }
+            TxnOperation::Node(CatalogVerb::Get, node) => {
+                let stored = find_node(self, &Scope::local(&node.partition), node);
+                (stored.cloned().map(TxnResult::Node), TxnResult::Node(node.clone().into()))
+            }
+            TxnOperation::Service(CatalogVerb::Get, node, service) => {
+                let scope = Scope::local(&service.partition);
+                let key = service_key(&scope, node, &service.namespace, service.effective_id());
+                let stored = self.services.get(&key).cloned();
+                (stored.map(TxnResult::Service), TxnResult::Service(service.clone().into()))
+            }
+            TxnOperation::Check(CatalogVerb::Get, check) => {
+                let scope = Scope::local(&check.partition);
+                let key = check_key(&scope, &check.node, &check.namespace, check.effective_id());
+                let stored = self.checks.get(&key).cloned();
+                (stored.map(TxnResult::Check), TxnResult::Check(check.clone().into()))
+            }
+            _ => return TxnVisibility::Visible,
+        };
+        let is_stored = stored.is_some();
+        match (
+            stored.is_some_and(|row| row.is_visible_to(authorizer)),
+            requested.is_visible_to(authorizer),
+        ) {
+            (true, _) => TxnVisibility::Visible,
+            // The operation itself reports the missing row.
+            (false, true) if !is_stored => TxnVisibility::Visible,
+            (false, true) => TxnVisibility::Absent,
+            (false, false) => TxnVisibility::Denied,
+        }
+    }
+
+    /// Returns the permissions that a transaction operation requires in the current state.
+    pub fn required_for(&self, operation: &TxnOperation) -> Required {
+        operation_permissions(operation, self)
+    }
+}

@@ -1,0 +1,131 @@
+//! Cache of recent replies by request ID, so that a retried write is applied once and gets its
+//! original reply.
+
+use imbl::OrdMap;
+use model::{
+    Str, TxnResult,
+    catalog::{PeeredName, ServiceName},
+};
+use serde::{Deserialize, Serialize};
+
+use crate::{ApplyError, Reply, RequestId};
+
+/// Lifetime of a cached reply, in milliseconds of the leader's clock.
+pub(crate) const TTL_MILLIS: u64 = 5 * 60 * 1_000;
+/// Maximum number of cached replies.
+pub(crate) const MAX_REPLIES: usize = 16_384;
+/// Maximum total size of the cached replies, in approximate bytes.
+pub(crate) const MAX_BYTES: usize = 2 << 20;
+
+/// Maximum size of a cached transaction result, in approximate bytes.
+const MAX_REPLY_BYTES: usize = 16 << 10;
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct CachedReply {
+    /// Index of the command.
+    pub(crate) index: u64,
+    /// The leader's clock when the command was applied, in milliseconds.
+    #[serde(default)]
+    pub(crate) at: u64,
+    pub(crate) request: RequestId,
+    pub(crate) reply: Reply,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ReplyCache {
+    /// Oldest first.
+    by_index: OrdMap<u64, CachedReply>,
+    index_of: OrdMap<RequestId, u64>,
+    bytes: usize,
+}
+
+impl ReplyCache {
+    /// Returns the reply to a request that was already applied.
+    pub(crate) fn get(&self, request: RequestId) -> Option<&Reply> {
+        let index = self.index_of.get(&request)?;
+        self.by_index.get(index).map(|cached| &cached.reply)
+    }
+
+    /// Caches a reply, then evicts the oldest ones until the age, count and size limits hold.
+    pub(crate) fn remember(&mut self, index: u64, now: u64, request: RequestId, reply: Reply) {
+        // A transaction can return entire key trees, which would evict all other replies.
+        let should_keep = size(&reply) <= MAX_REPLY_BYTES || !matches!(reply, Reply::Results(_));
+        let reply = if should_keep { reply } else { Reply::Rejected(ApplyError::TxnResultEvicted) };
+        self.insert(CachedReply { index, at: now, request, reply });
+        while let Some((_, oldest)) = self.by_index.get_min() {
+            let should_keep = oldest.at.saturating_add(TTL_MILLIS) > now
+                && self.by_index.len() <= MAX_REPLIES
+                && self.bytes <= MAX_BYTES;
+            if should_keep {
+                break;
+            }
+            let (index, request, bytes) = (oldest.index, oldest.request, size(&oldest.reply));
+            self.by_index.remove(&index);
+            self.index_of.remove(&request);
+            self.bytes -= bytes;
+        }
+    }
+
+    /// Iterates over the replies, oldest first.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &CachedReply> {
+        self.by_index.values()
+    }
+
+    fn insert(&mut self, cached: CachedReply) {
+        self.bytes += size(&cached.reply);
+        self.index_of.insert(cached.request, cached.index);
+        if let Some(replaced) = self.by_index.insert(cached.index, cached) {
+            self.bytes -= size(&replaced.reply);
+        }
+    }
+}
+
+impl FromIterator<CachedReply> for ReplyCache {
+    fn from_iter<I: IntoIterator<Item = CachedReply>>(replies: I) -> Self {
+        let mut all = Self::default();
+        replies.into_iter().for_each(|cached| all.insert(cached));
+        all
+    }
+}
+
+/// Estimated overhead of one row in a map, in bytes.
+const ROW_OVERHEAD: usize = 64;
+
+/// Returns the approximate size of a cached reply, in bytes.
+fn size(reply: &Reply) -> usize {
+    ROW_OVERHEAD
+        + match reply {
+            Reply::Done | Reply::Bool(_) | Reply::Index(_) => 0,
+            Reply::Results(results) => results.iter().map(row_bytes).sum(),
+            Reply::Reassigned(others) => others.iter().flatten().map(name_bytes).sum(),
+            Reply::Rejected(error) => error_bytes(error),
+        }
+}
+
+/// Estimates the size of a row in bytes: its strings and values plus a fixed overhead.
+pub(crate) fn row_bytes(row: &TxnResult) -> usize {
+    const FIXED_OVERHEAD: usize = 512;
+    let map = |map: &std::collections::BTreeMap<Str, Str>| -> usize {
+        map.iter().map(|(key, value)| key.len() + value.len() + ROW_OVERHEAD).sum()
+    };
+    FIXED_OVERHEAD
+        + match row {
+            TxnResult::Kv(entry) => entry.key.len() + entry.value.len(),
+            TxnResult::Node(node) => map(&node.meta) + map(&node.tagged_addresses),
+            TxnResult::Service(service) => map(&service.meta) + service.tags.len() * ROW_OVERHEAD,
+            TxnResult::Check(check) => check.output.len() + check.notes.len(),
+        }
+}
+
+fn name_bytes(PeeredName { service_name, peer }: &PeeredName) -> usize {
+    let ServiceName { name, namespace, partition } = service_name;
+    ROW_OVERHEAD + name.len() + namespace.len() + partition.len() + peer.len()
+}
+
+/// Returns the message length, which varies because errors quote user-supplied names.
+fn error_bytes(error: &ApplyError) -> usize {
+    error.to_string().len()
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,131 @@
+//! The callers that may send each log command under a default-deny policy.
+
+use std::collections::BTreeSet;
+
+use Senders::{Anonymous, Servers, With};
+use model::{
+    Caller, Tenancy,
+    acl::{Authorizer, DefaultPolicy, Rules},
+};
+use serde_json::json;
+use state::{AclCommand, Command, Store};
+
+use super::samples;
+
+#[derive(Clone, Copy)]
+enum Senders {
+    /// No token is needed.
+    Anonymous,
+    /// These rules are enough for the samples.
+    With(&'static str),
+    /// Only servers; no token is sufficient.
+    Servers,
+}
+
+/// Command names with their permitted senders. `Acl` covers several commands: see [`senders`].
+const TABLE: &[(&str, Senders)] = &[
+    ("Register", With(r#"node "node-1" { policy = "write" } service "web" { policy = "write" }"#)),
+    ("Deregister CoordinatesPut", With(r#"node "node-1" { policy = "write" }"#)),
+    ("KvPut KvDelete KvAcquire KvRelease", With(r#"key_prefix "app/" { policy = "write" }"#)),
+    ("SessionCreate SessionDestroy", With(r#"session "node-1" { policy = "write" }"#)),
+    ("Txn", With(r#"key "app/txn" { policy = "write" } service "web" { policy = "write" }"#)),
+    ("PreparedQueryDelete", With(r#"query_prefix "4f3e" { policy = "write" }"#)),
+    ("ConfigPut", With(r#"mesh = "write" service_prefix "" { policy = "write" }"#)),
+    ("ConfigDelete", With(r#"service_prefix "" { policy = "write" }"#)),
+    ("ServiceExportPut ServiceExportDelete", With(r#"service "shop" { policy = "write" }"#)),
+    ("VirtualAddressesPut", With(r#"mesh = "write""#)),
+    ("PeeringDelete", With(r#"peering = "write""#)),
+    ("PartitionPut PartitionDelete AutopilotPut NodeForceLeave", With(r#"operator = "write""#)),
+    ("NamespacePut NamespaceDelete", With(r#"partition "team-1" { operator = "write" }"#)),
+    ("CaInitialise CaReplace PreparedQueryPut RestorePart Restore RaiseApplyVersion", Servers),
+    ("PeeringGenerate PeeringExchange PeeringPromote PeeringEstablish PeeringTerminate", Servers),
+    ("ImportBegin TrustBundlePut PeeringAddresses ReplaceImported RetainImported", Servers),
+    ("PeeringCleanup TenancyCleanup SessionsExpire NodesExpire ReapGraves", Servers),
+];
+
+fn senders(command: &Command) -> Senders {
+    let Command::Acl(command) = command else {
+        let has = |names: &str| names.split(' ').any(|name| name == command.name());
+        let row = TABLE.iter().find(|(names, _)| has(names));
+        return row.unwrap_or_else(|| panic!("{} has no row", command.name())).1;
+    };
+    match command {
+        AclCommand::PolicyDelete { .. }
+        | AclCommand::RoleDelete { .. }
+        | AclCommand::TokenDelete { .. }
+        | AclCommand::AuthMethodDelete { .. }
+        | AclCommand::BindingRuleDelete { .. } => With(r#"acl = "write""#),
+        AclCommand::Logout { .. } => Anonymous,
+        AclCommand::PolicyPut { .. }
+        | AclCommand::RolePut { .. }
+        | AclCommand::TokenPut { .. }
+        | AclCommand::AuthMethodPut(_)
+        | AclCommand::BindingRulePut { .. }
+        | AclCommand::Bootstrap { .. }
+        | AclCommand::Expire => Servers,
+    }
+}
+
+/// Returns rules that grant every permission at this level in one partition.
+fn all(level: &str, partition: &str) -> Rules {
+    let plain = ["acl", "keyring", "mesh", "operator", "peering"];
+    let plain = plain.map(|resource| format!("{resource} = {level:?}\n"));
+    let named = ["agent", "event", "key", "node", "query", "service", "session"];
+    let named = named.map(|resource| format!("{resource}_prefix \"\" {{ policy = {level:?} }}\n"));
+    let text = [plain.concat(), named.concat()].concat();
+    Rules::parse_in(&text, &Tenancy::of_partition(partition)).unwrap()
+}
+
+fn check(command: &Command, store: &Store) {
+    let (required, senders) = (command.requires(store), senders(command));
+    let (is_open, is_for_clients) = (matches!(senders, Anonymous), !matches!(senders, Servers));
+    let mut tokens = vec![
+        ("anonymous", Rules::default(), is_open),
+        ("read-only", all("read", "default").everywhere(), is_open),
+        ("wrong partition", all("write", "other"), is_open),
+        ("management", all("write", "default").everywhere(), is_for_clients),
+    ];
+    if let With(rules) = senders {
+        tokens.push(("right", Rules::parse(rules).unwrap(), true));
+    }
+    for (name, rules, expected) in tokens {
+        let authorizer = Authorizer::new(rules, DefaultPolicy::Deny);
+        let is_allowed =
+            required.is_met(&Caller::ANONYMOUS, &|permission| authorizer.allows(permission));
+        assert_eq!(is_allowed, expected, "{name}: {command:?}");
+    }
+    assert!(required.is_met(&Caller::Server, &|_| false), "{command:?}");
+}
+
+#[test]
+fn table_covers_every_command() {
+    let rows = TABLE.iter().flat_map(|(names, _)| names.split(' '));
+    let rows: BTreeSet<&str> = rows.chain(["Acl"]).collect();
+    assert_eq!(rows, Command::NAMES.iter().copied().collect());
+}
+
+#[test]
+fn every_command_requires_its_listed_permissions() {
+    let mut store = Store::default();
+    for (position, command) in samples::commands().into_iter().enumerate() {
+        let mut candidate = command.clone();
+        // The sample destroys a nonexistent session, which needs no permission.
+        if let Command::SessionDestroy { id, .. } = &mut candidate {
+            *id = samples::SESSION.into();
+        }
+        check(&candidate, &store);
+        store.apply(position as u64 + 2, &samples::envelope(position, command));
+    }
+    // These commands have no samples.
+    let tenancy = samples::tenancy();
+    for command in [
+        json!({"PolicyDelete": {"tenancy": tenancy, "id": "x"}}),
+        json!({"RoleDelete": {"tenancy": tenancy, "id": "x"}}),
+        json!({"TokenDelete": {"tenancy": tenancy, "accessor": "x"}}),
+        json!({"AuthMethodDelete": {"tenancy": tenancy, "name": "x"}}),
+        json!({"BindingRuleDelete": {"tenancy": tenancy, "id": "x"}}),
+        json!({"Logout": {"secret": "x"}}),
+    ] {
+        check(&samples::command(&json!({"Acl": command})), &store);
+    }
+}

@@ -1,0 +1,234 @@
+//! Context shared by all templates: URLs, status badges and relative times.
+
+mod age;
+mod badge;
+mod hidden;
+
+use askama::filters::Safe;
+use model::{PeeringState, Str, Timestamp};
+
+pub(crate) use age::{Age, Clock};
+pub(crate) use badge::{Badge, Tone};
+use hidden::AclNotice;
+
+use crate::{
+    asset,
+    data::{Body, PageData, PeerRow, UiAction},
+    location::{PageLocation, TenancyLevel},
+    page::{Dialog, ListOptions, Tab, Topic},
+    shell::{Shell, Visitor},
+    url,
+};
+
+/// The context for rendering one page for one user.
+#[derive(Clone, Debug)]
+pub(crate) struct RenderContext<'a> {
+    pub(crate) shell: &'a Shell,
+    pub(crate) data: &'a PageData,
+    /// `None` for live updates, where the script fills in ages so that the passage of time alone
+    /// changes nothing.
+    pub(crate) now: Option<Timestamp>,
+    /// The page's [`crate::Parts::fingerprint`].
+    pub(crate) mark: &'a str,
+}
+
+impl RenderContext<'_> {
+    const fn location(&self) -> &PageLocation {
+        &self.data.page.location
+    }
+
+    /// Returns the permission that an action requires, such as `peering:write`, if the user lacks
+    /// it.
+    pub(crate) fn missing_permission(&self, action: UiAction) -> Option<String> {
+        self.data.permissions.missing_permission.get(&action).map(ToString::to_string)
+    }
+
+    /// Returns the URL of a page about the local cluster.
+    pub(crate) fn to(&self, path: &str) -> String {
+        self.to_in_peer("", path)
+    }
+
+    /// Returns the URL of a page about data imported from `peer`.
+    pub(crate) fn to_in_peer(&self, peer: &str, path: &str) -> String {
+        format!("{}{}{path}", self.shell.base, self.location().prefix(peer))
+    }
+
+    pub(crate) fn to_peer(&self, name: &str, tab: Tab) -> String {
+        let path = format!("peers/{}/{}", url::segment(name), tab.path());
+        self.to(path.trim_end_matches('/'))
+    }
+
+    pub(crate) fn to_service(&self, peer: &str, name: &str) -> String {
+        self.to_in_peer(peer, &format!("services/{}", url::segment(name)))
+    }
+
+    pub(crate) fn to_node(&self, peer: &str, name: &str) -> String {
+        self.to_in_peer(peer, &format!("nodes/{}", url::segment(name)))
+    }
+
+    /// Returns the URL of a list page with the given filters.
+    pub(crate) fn to_list(&self, path: &str, list: &ListOptions) -> String {
+        self.to(path) + &list.query()
+    }
+
+    pub(crate) fn style(&self) -> Safe<&'static str> {
+        Safe(&asset::STYLE)
+    }
+
+    /// Returns the URL of an asset, including its content hash.
+    pub(crate) fn asset(&self, name: &str) -> String {
+        format!("{}assets/{}", self.shell.base, asset::hashed_name(name))
+    }
+
+    /// Adds the page's partition and namespace to an API path.
+    pub(crate) fn call(&self, path: &str) -> String {
+        self.with_parameters(path, TenancyLevel::Namespace)
+    }
+
+    /// Adds only the page's partition to an API path, for objects that are partition-wide or named
+    /// with their namespace.
+    pub(crate) fn call_partition(&self, path: &str) -> String {
+        self.with_parameters(path, TenancyLevel::Partition)
+    }
+
+    fn with_parameters(&self, path: &str, level: TenancyLevel) -> String {
+        let parameters = self.location().parameters(level).join("&");
+        let separator = if path.contains('?') { '&' } else { '?' };
+        if parameters.is_empty() {
+            path.to_owned()
+        } else {
+            format!("{path}{separator}{parameters}")
+        }
+    }
+
+    /// Returns the absolute URL of an API path, for `curl` commands.
+    pub(crate) fn url(&self, call: &str) -> String {
+        format!("{}{call}", self.shell.address)
+    }
+
+    /// Starts a `curl` command. With ACLs enabled, it sends the token from `CONSUL_HTTP_TOKEN`, as
+    /// the CLI does.
+    pub(crate) fn curl(&self, options: &str) -> String {
+        let token = match self.shell.visitor {
+            Visitor::AclsDisabled => "",
+            _ => "--header \"X-Consul-Token: $CONSUL_HTTP_TOKEN\" ",
+        };
+        format!("curl {token}{options}")
+    }
+
+    /// Returns the CLI flags that select the page's partition and namespace.
+    pub(crate) fn flags(&self) -> String {
+        self.location().flags(TenancyLevel::Namespace)
+    }
+
+    /// Returns the CLI flag that selects the page's partition.
+    pub(crate) fn partition_flag(&self) -> String {
+        self.location().flags(TenancyLevel::Partition)
+    }
+
+    /// Formats the time since `at`: `4 s`.
+    pub(crate) const fn age(&self, at: &Timestamp) -> Age {
+        Age { at: *at, now: self.now, ago: false }
+    }
+
+    /// Formats the time since `at` for use in a sentence: `4 s ago`.
+    pub(crate) const fn ago(&self, at: &Timestamp) -> Age {
+        Age { at: *at, now: self.now, ago: true }
+    }
+
+    /// Returns the URL of the page's update stream.
+    ///
+    /// It is empty for an error page, and for a page that reports an invalid token, because
+    /// anonymous updates would immediately remove that notice.
+    pub(crate) fn updates(&self) -> String {
+        let has_invalid_token = self.shell.visitor == Visitor::InvalidToken;
+        if has_invalid_token || matches!(self.data.body, Body::Error { .. }) {
+            return String::new();
+        }
+        let page = url::segment(&self.data.page.path());
+        format!("{}live?page={page}&mark={}", self.shell.base, self.mark)
+    }
+
+    /// Returns the URL of the login page, which redirects back to this page.
+    pub(crate) fn to_login(&self) -> String {
+        let login = self.to("login");
+        match self.data.page.topic {
+            Topic::Login => login,
+            _ => format!("{login}?then={}", url::segment(&self.data.page.path())),
+        }
+    }
+
+    pub(crate) fn acls_enabled(&self) -> bool {
+        self.shell.visitor != Visitor::AclsDisabled
+    }
+
+    /// Returns the user's authentication state, for the script.
+    pub(crate) const fn visitor(&self) -> &'static str {
+        match self.shell.visitor {
+            Visitor::AclsDisabled => "anybody",
+            Visitor::Anonymous => "anonymous",
+            Visitor::Authenticated { .. } => "holder",
+            Visitor::InvalidToken => "former",
+        }
+    }
+
+    /// Returns the description and accessor ID of the user's token.
+    pub(crate) const fn holder(&self) -> Option<(&Str, &Str)> {
+        match &self.shell.visitor {
+            Visitor::Authenticated { name, accessor } => Some((name, accessor)),
+            _ => None,
+        }
+    }
+
+    /// Returns `true` if the user can read none of the page's resources, so an empty list is
+    /// meaningless.
+    pub(crate) const fn lacks_read_access(&self) -> bool {
+        !self.data.permissions.missing_reads.is_empty()
+    }
+
+    /// Returns the notice about results hidden by ACLs.
+    pub(crate) fn hidden(&self) -> AclNotice {
+        AclNotice::new(self)
+    }
+
+    /// Returns the dialog that the URL opens, if the user may perform its action.
+    pub(crate) fn dialog(&self) -> Option<&Dialog> {
+        let action = self.data.page.topic.actions().first();
+        let is_denied = action.is_some_and(|action| self.missing_permission(*action).is_some());
+        self.data.page.dialog.as_ref().filter(|_| !is_denied)
+    }
+
+    /// Returns the navigation section of the page.
+    pub(crate) const fn section(&self) -> &'static str {
+        match self.data.page.topic {
+            Topic::Peers | Topic::Peer { .. } | Topic::Exports { .. } => "peers",
+            Topic::Services | Topic::Service { .. } => "services",
+            Topic::Nodes | Topic::Node { .. } => "nodes",
+            Topic::Intentions(_) => "intentions",
+            Topic::Keys { .. } | Topic::Key { .. } | Topic::NewKey { .. } => "kv",
+            Topic::Acl(_) => "acls",
+            Topic::Login => "login",
+        }
+    }
+
+    /// Returns the `aria-current` attribute if `section` is the page's section.
+    pub(crate) fn current(&self, section: &str) -> Safe<&'static str> {
+        Safe(if section == self.section() { r#" aria-current="page""# } else { "" })
+    }
+
+    /// Returns the number of failing peers.
+    pub(crate) fn failing(&self) -> usize {
+        let is_failing = |peer: &&PeerRow| peer.state == PeeringState::Failing;
+        self.data.peers.iter().filter(is_failing).count()
+    }
+
+    /// Returns the time at which the page's data was read.
+    pub(crate) const fn clock(&self) -> Clock {
+        Clock(self.data.now)
+    }
+
+    /// Returns the display name of the local cluster, which is its datacenter.
+    pub(crate) const fn local_name(&self) -> &Str {
+        &self.shell.datacenter
+    }
+}

@@ -1,0 +1,61 @@
+//! The notice above a page whose content is restricted by ACLs.
+
+use askama::{Template, filters::HtmlSafe};
+
+use super::RenderContext;
+use crate::shell::Visitor;
+
+/// A notice about missing permissions or filtered results, with a login link.
+#[derive(Clone, Debug, Template)]
+#[template(path = "hidden.html")]
+pub(crate) struct AclNotice {
+    headline: String,
+    detail: &'static str,
+    is_urgent: bool,
+    /// The missing write permissions. The script reloads the page when they change.
+    missing_permission: String,
+    /// URL of the login page; empty if the user is logged in.
+    to_login: String,
+}
+
+impl HtmlSafe for AclNotice {}
+
+impl AclNotice {
+    pub(super) fn new(context: &RenderContext<'_>) -> Self {
+        let permissions = &context.data.permissions;
+        let has_token = matches!(context.shell.visitor, Visitor::Authenticated { .. });
+        let (headline, detail) = match permissions.missing_reads.as_slice() {
+            _ if context.shell.visitor == Visitor::InvalidToken => (
+                "Your token is no longer valid.".to_owned(),
+                "It was deleted or has expired. You are now logged out.",
+            ),
+            [] if !permissions.is_partial => Default::default(),
+            [] if has_token => (
+                "Results are filtered by your token's ACLs.".to_owned(),
+                "Some results may not be shown.",
+            ),
+            [] => ("You are not logged in.".to_owned(), "Some results may not be shown."),
+            missing_reads if has_token => (
+                format!("This page needs {}.", missing_reads.join(" and ")),
+                "Your token does not grant this access.",
+            ),
+            missing_reads => (
+                format!("This page needs {}.", missing_reads.join(" and ")),
+                "Log in with a token that grants this access.",
+            ),
+        };
+        Self {
+            is_urgent: context.shell.visitor == Visitor::InvalidToken
+                || !permissions.missing_reads.is_empty(),
+            to_login: if has_token { String::new() } else { context.to_login() },
+            missing_permission: permissions
+                .missing_permission
+                .values()
+                .map(|permission| &**permission)
+                .collect::<Vec<_>>()
+                .join(", "),
+            headline,
+            detail,
+        }
+    }
+}

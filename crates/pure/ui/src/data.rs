@@ -1,0 +1,233 @@
+//! The data behind each page, independent of HTML.
+//!
+//! A page is read through a single store [`Reader`], so it can be watched and shared between
+//! clients like any other query result.
+
+mod acl;
+mod callers;
+mod catalog;
+mod entries;
+mod exports;
+mod intentions;
+mod keys;
+mod node;
+mod peer;
+mod peer_row;
+mod permissions;
+mod rule;
+mod service;
+mod service_row;
+mod sidecars;
+
+use model::{Str, Tenancy, Timestamp, acl::Required};
+use serde::{Deserialize, Serialize};
+use state::{
+    Reader,
+    query::{self, KeyListPolicy, LeaderView, Query},
+};
+
+pub use acl::{Acls, LinkChoices, Provider, TokenRow, UsedBy};
+pub use callers::{CallerRow, Callers, Decision, PeerCallers};
+pub use catalog::NodeRow;
+pub use exports::{ExportChoice, Exports};
+pub use intentions::Intentions;
+pub(crate) use keys::parent_folder;
+pub use keys::{KeyRow, KeySelection, Keys};
+pub use node::Node;
+pub use peer::{ExportRow, Peer};
+pub use peer_row::PeerRow;
+pub use permissions::{PagePermissions, UiAction};
+pub use rule::{Effect, Rule};
+pub use service::Service;
+pub use service_row::{Health, ServiceRow};
+pub(crate) use sidecars::Sidecars;
+
+use crate::{
+    live::LivePeerings,
+    location::PageLocation,
+    page::{AclView, ListOptions, Page, Topic},
+};
+
+/// A snapshot of the data that one page displays.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PageData {
+    pub page: Page,
+    /// Time of the read.
+    pub now: Timestamp,
+    /// All peers of the partition, sorted by name. Every page needs them to show the age of
+    /// imported data.
+    pub peers: Vec<PeerRow>,
+    pub body: Body,
+    /// The caller's permissions on this page.
+    pub permissions: PagePermissions,
+}
+
+/// Page-specific data.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Body {
+    Peers,
+    Peer(Box<Peer>),
+    Services(Vec<ServiceRow>),
+    Service(Box<Service>),
+    Nodes(Vec<NodeRow>),
+    Node(Box<Node>),
+    Intentions(Intentions),
+    Exports(Exports),
+    Keys(Keys),
+    Acls(Box<Acls>),
+    /// The login page, with the available OIDC providers.
+    Login(Vec<Provider>),
+    /// The request for the page failed.
+    Error {
+        /// The server's error message.
+        message: Str,
+    },
+    /// The requested object does not exist.
+    NotFound {
+        /// Object type, such as `peer`.
+        kind: Str,
+        /// The requested name.
+        name: Str,
+    },
+}
+
+/// Cache cost of a page, in rows. A page shows a few hundred and holds more.
+const PAGE_ROW_COUNT: usize = 1_000;
+
+/// Pages run on the local server only; they are not part of the RPC format.
+impl Query for Page {
+    type Output = PageData;
+
+    const READS_STREAMS: bool = true;
+    const SHARES_FILTERED_RESULTS: bool = true;
+
+    fn run(&self, reader: &Reader<'_>, leader: &dyn LeaderView) -> PageData {
+        let partition = self.location.tenancy.partition.clone();
+        let stored = reader.query(&query::PeeringList { partition });
+        let live = LivePeerings::new(stored.iter().map(|row| leader.with_stream_status(row)));
+        self.data(reader, &live, leader.now())
+    }
+
+    /// Only KV pages can be denied; the others are only filtered.
+    fn required_permissions(&self, key_list: KeyListPolicy) -> Required {
+        let tenancy = || self.location.tenancy.clone();
+        let to_list = |prefix: Str| {
+            query::KvList { tenancy: tenancy(), prefix }.required_permissions(key_list)
+        };
+        match &self.topic {
+            Topic::Key { key } => {
+                let get = query::KvGet { tenancy: tenancy(), key: key.clone() };
+                Required::All(vec![
+                    get.required_permissions(key_list),
+                    to_list(parent_folder(key).into()),
+                ])
+            }
+            Topic::Keys { folder } | Topic::NewKey { folder } => to_list(folder.clone()),
+            _ => Required::Nothing,
+        }
+    }
+
+    fn is_filtered(&self) -> bool {
+        true
+    }
+
+    fn is_cacheable(&self) -> bool {
+        true
+    }
+
+    fn row_count(_: &PageData) -> usize {
+        PAGE_ROW_COUNT
+    }
+}
+
+impl Page {
+    /// Reads the page's data. `live` is the leader's peering stream state, and `now` the current
+    /// time.
+    pub fn data(&self, reader: &Reader<'_>, live: &LivePeerings, now: Timestamp) -> PageData {
+        let partition = self.location.tenancy.partition.clone();
+        let stored = reader.query(&query::PeeringList { partition });
+        let peers: Vec<PeerRow> =
+            stored.iter().map(|row| PeerRow::new(&live.overlay(row))).collect();
+        let not_found =
+            |kind: &str, name: &Str| Body::NotFound { kind: kind.into(), name: name.clone() };
+        let body = match &self.topic {
+            Topic::Peers => Body::Peers,
+            Topic::Peer { name, .. } => match Peer::read(reader, live, &self.location, name) {
+                Some(peer) => Body::Peer(Box::new(peer)),
+                None => not_found("peer", name),
+            },
+            Topic::Services => Body::Services(catalog::services(reader, self, &peers)),
+            Topic::Service { name } => match Service::read(reader, &self.location, name) {
+                Some(service) => Body::Service(Box::new(service)),
+                None => not_found("service", name),
+            },
+            Topic::Nodes => Body::Nodes(catalog::nodes(reader, self, &peers)),
+            Topic::Node { name } => match Node::read(reader, &self.location, name) {
+                Some(node) => Body::Node(Box::new(node)),
+                None => not_found("node", name),
+            },
+            Topic::Intentions(draft) => {
+                Body::Intentions(Intentions::read(reader, &self.location, draft))
+            }
+            Topic::Exports { peer } => {
+                match peers.iter().find(|row| row.name.eq_ignore_ascii_case(peer)) {
+                    Some(row) => Body::Exports(Exports::read(reader, &self.location, &row.name)),
+                    None => not_found("peer", peer),
+                }
+            }
+            Topic::Keys { .. } | Topic::Key { .. } | Topic::NewKey { .. } => {
+                match (Keys::read(reader, &self.location, &self.topic), &self.topic) {
+                    (Some(keys), _) => Body::Keys(keys),
+                    (None, Topic::Key { key }) => not_found("key", key),
+                    (None, _) => not_found("folder", &"".into()),
+                }
+            }
+            Topic::Acl(acl) => {
+                match (Acls::read(reader, &self.location.tenancy, acl, now), &acl.open) {
+                    (Some(acls), _) => Body::Acls(Box::new(acls)),
+                    (None, AclView::One(name)) => not_found(acl.kind.one(), name),
+                    (None, _) => not_found("page", &acl.path().into()),
+                }
+            }
+            Topic::Login => Body::Login(Provider::all(reader, &self.location.tenancy)),
+        };
+        PageData {
+            page: self.clone(),
+            now,
+            peers,
+            body,
+            permissions: PagePermissions::read(reader, self),
+        }
+    }
+}
+
+impl PageData {
+    /// Returns the "not found" page for a path that matches no page of this cluster.
+    pub fn not_found(datacenter: &Str, path: &str, now: Timestamp) -> Self {
+        let location = PageLocation {
+            datacenter: datacenter.clone(),
+            tenancy: Tenancy::default(),
+            peer: "".into(),
+        };
+        let page =
+            Page { location, topic: Topic::Services, list: ListOptions::default(), dialog: None };
+        let body = Body::NotFound { kind: "page".into(), name: path.into() };
+        Self { page, now, peers: Vec::new(), body, permissions: PagePermissions::default() }
+    }
+
+    /// Returns an error page with the server's message in place of `page`.
+    pub fn error(page: Page, message: &str, now: Timestamp) -> Self {
+        let body = Body::Error { message: message.into() };
+        Self { page, now, peers: Vec::new(), body, permissions: PagePermissions::default() }
+    }
+
+    /// Returns `false` if the page's object does not exist, which maps to status 404.
+    pub const fn is_found(&self) -> bool {
+        !matches!(self.body, Body::NotFound { .. })
+    }
+
+    /// Looks up a peer by name, ignoring case.
+    pub(crate) fn peer(&self, name: &str) -> Option<&PeerRow> {
+        self.peers.iter().find(|peer| peer.name.eq_ignore_ascii_case(name))
+    }
+}

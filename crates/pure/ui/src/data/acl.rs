@@ -1,0 +1,226 @@
+//! Data for the ACL pages. It never includes a token's secret, which the script fetches on demand.
+
+use std::sync::Arc;
+
+use model::{
+    Str, Tenancy, Timestamp,
+    acl::{AuthMethod, BindingRule, Grants, Link, Policy, Role, Token},
+};
+use serde::{Deserialize, Serialize};
+use state::{
+    Reader,
+    query::{self, TokenFilter},
+};
+
+use crate::page::{Acl, AclKind, AclView};
+
+/// An ACL list or a single ACL object. `None` stands for the form that creates one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Acls {
+    Tokens(Vec<TokenRow>),
+    Policies(Vec<Arc<Policy>>),
+    Roles(Vec<Arc<Role>>),
+    AuthMethods(Vec<Arc<AuthMethod>>),
+    Token(Option<TokenRow>, LinkChoices),
+    /// A policy with the tokens and roles that link to it.
+    Policy(Option<Arc<Policy>>, UsedBy),
+    /// A role with the tokens that link to it.
+    Role(Option<Arc<Role>>, LinkChoices, UsedBy),
+    /// An auth method with its binding rules.
+    AuthMethod(Arc<AuthMethod>, Vec<Arc<BindingRule>>),
+}
+
+/// A token without its secret.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TokenRow {
+    pub accessor: Str,
+    pub description: Str,
+    /// Policies, identities and templated policies linked directly.
+    pub grants: Grants,
+    pub roles: Vec<Link>,
+    /// `true` if the token is valid only in this datacenter.
+    pub local: bool,
+    /// The auth method that created the token, or empty.
+    pub auth_method: Str,
+    pub created: Timestamp,
+    /// Expiration time, if the token has one.
+    pub expires_at: Option<Timestamp>,
+}
+
+/// The policies and roles that a token or role can link to.
+#[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct LinkChoices {
+    pub policies: Vec<Link>,
+    pub roles: Vec<Link>,
+}
+
+/// The tokens and roles that link to a policy or role.
+#[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct UsedBy {
+    /// Tokens that link to it directly, not through a role.
+    pub tokens: Vec<TokenRow>,
+    pub roles: Vec<Link>,
+}
+
+/// An OIDC provider offered on the login page.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Provider {
+    /// The name of its auth method.
+    pub method: Str,
+    /// Display name.
+    pub name: Str,
+}
+
+impl Acls {
+    /// Reads the page's data, or returns `None` if the object does not exist.
+    pub(super) fn read(
+        reader: &Reader<'_>,
+        tenancy: &Tenancy,
+        acl: &Acl,
+        now: Timestamp,
+    ) -> Option<Self> {
+        Some(match (acl.kind, &acl.open) {
+            (AclKind::Tokens, AclView::List) => {
+                let all =
+                    query::TokenList { tenancy: tenancy.clone(), filter: TokenFilter::default() };
+                Self::Tokens(tokens(reader.query(&all), now))
+            }
+            (AclKind::Tokens, AclView::New) => {
+                Self::Token(None, LinkChoices::read(reader, tenancy))
+            }
+            (AclKind::Tokens, AclView::One(id)) => {
+                let token = tokens(
+                    reader
+                        .query(&query::TokenGet { tenancy: tenancy.clone(), accessor: id.clone() }),
+                    now,
+                )
+                .pop()?;
+                Self::Token(Some(token), LinkChoices::read(reader, tenancy))
+            }
+            (AclKind::Policies, AclView::List) => Self::Policies(policies(reader, tenancy)),
+            (AclKind::Policies, AclView::New) => Self::Policy(None, UsedBy::default()),
+            (AclKind::Policies, AclView::One(id)) => {
+                let policy =
+                    reader.query(&query::PolicyGet { tenancy: tenancy.clone(), id: id.clone() });
+                let holders = UsedBy {
+                    roles: links(&roles(reader, tenancy, id)),
+                    tokens: holders(reader, tenancy, id, &"".into(), now),
+                };
+                Self::Policy(Some(policy?), holders)
+            }
+            (AclKind::Roles, AclView::List) => Self::Roles(roles(reader, tenancy, &"".into())),
+            (AclKind::Roles, AclView::New) => {
+                Self::Role(None, LinkChoices::read(reader, tenancy), UsedBy::default())
+            }
+            (AclKind::Roles, AclView::One(id)) => {
+                let role =
+                    reader.query(&query::RoleGet { tenancy: tenancy.clone(), id: id.clone() });
+                let tokens = holders(reader, tenancy, &"".into(), id, now);
+                let holders = UsedBy { tokens, roles: Vec::new() };
+                Self::Role(Some(role?), LinkChoices::read(reader, tenancy), holders)
+            }
+            (AclKind::AuthMethods, AclView::List | AclView::New) => {
+                Self::AuthMethods(methods(reader.query(&all_methods(tenancy))))
+            }
+            (AclKind::AuthMethods, AclView::One(name)) => {
+                let found = reader
+                    .query(&query::AuthMethodGet { tenancy: tenancy.clone(), name: name.clone() });
+                let method = methods(found).pop()?;
+                let (tenancy, method_name) = (tenancy.clone(), method.name.clone());
+                let rules = query::BindingRuleList { tenancy, method: method_name };
+                Self::AuthMethod(method, reader.query(&rules))
+            }
+        })
+    }
+}
+
+impl LinkChoices {
+    fn read(reader: &Reader<'_>, tenancy: &Tenancy) -> Self {
+        let link = |id: &Str, name: &Str| Link { id: id.clone(), name: name.clone() };
+        Self {
+            policies: policies(reader, tenancy)
+                .iter()
+                .map(|one| link(&one.id, &one.name))
+                .collect(),
+            roles: links(&roles(reader, tenancy, &"".into())),
+        }
+    }
+}
+
+impl Provider {
+    /// Lists OIDC providers without ACL filtering, because users need them before they have a
+    /// token.
+    pub(super) fn all(reader: &Reader<'_>, tenancy: &Tenancy) -> Vec<Self> {
+        let methods = methods(reader.query_unfiltered(&all_methods(tenancy))).into_iter();
+        let to_provider = |method: Arc<AuthMethod>| Self {
+            name: match &*method.display_name {
+                "" => method.name.clone(),
+                _ => method.display_name.clone(),
+            },
+            method: method.name.clone(),
+        };
+        methods.filter(|method| &*method.kind == "oidc").map(to_provider).collect()
+    }
+}
+
+impl TokenRow {
+    /// Returns the description, or the accessor ID if there is none.
+    pub(crate) fn name(&self) -> &str {
+        if self.description.is_empty() { &self.accessor } else { &self.description }
+    }
+}
+
+impl From<&Token> for TokenRow {
+    fn from(token: &Token) -> Self {
+        Self {
+            accessor: token.accessor_id.clone(),
+            description: token.description.clone(),
+            grants: token.grants.clone(),
+            roles: token.roles.clone(),
+            local: token.local,
+            auth_method: token.auth_method.clone(),
+            created: token.create_time,
+            expires_at: token.expiration_time,
+        }
+    }
+}
+
+fn tokens(tokens: impl IntoIterator<Item = Arc<Token>>, now: Timestamp) -> Vec<TokenRow> {
+    let unexpired = tokens.into_iter().filter(|token| !token.is_expired(now));
+    unexpired.map(|token| TokenRow::from(&*token)).collect()
+}
+
+fn policies(reader: &Reader<'_>, tenancy: &Tenancy) -> Vec<Arc<Policy>> {
+    reader.query(&query::PolicyList { tenancy: tenancy.clone() })
+}
+
+/// Lists all roles, or those that link to `policy` if it is not empty.
+fn roles(reader: &Reader<'_>, tenancy: &Tenancy, policy: &Str) -> Vec<Arc<Role>> {
+    reader.query(&query::RoleList { tenancy: tenancy.clone(), policy: policy.clone() })
+}
+
+fn links(roles: &[Arc<Role>]) -> Vec<Link> {
+    roles.iter().map(|role| Link { id: role.id.clone(), name: role.name.clone() }).collect()
+}
+
+/// Lists the tokens that link to a policy or role.
+fn holders(
+    reader: &Reader<'_>,
+    tenancy: &Tenancy,
+    policy: &Str,
+    role: &Str,
+    now: Timestamp,
+) -> Vec<TokenRow> {
+    let filter =
+        TokenFilter { policy: policy.clone(), role: role.clone(), ..TokenFilter::default() };
+    tokens(reader.query(&query::TokenList { tenancy: tenancy.clone(), filter }), now)
+}
+
+fn all_methods(tenancy: &Tenancy) -> query::AuthMethodList {
+    query::AuthMethodList { tenancy: tenancy.clone() }
+}
+
+/// Extracts the auth methods from a query result and redacts their secrets.
+fn methods(methods: impl IntoIterator<Item = Arc<AuthMethod>>) -> Vec<Arc<AuthMethod>> {
+    methods.into_iter().map(|method| Arc::new(method.redacted())).collect()
+}

@@ -1,0 +1,125 @@
+//! Data for the service and node lists, covering local and imported entries.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use model::{CheckServiceNode, Scope, Str, Tenancy};
+use serde::{Deserialize, Serialize};
+use state::{Reader, query};
+
+use super::{Health, PeerRow, ServiceRow};
+use crate::{
+    page::{LOCAL_CLUSTER, Page},
+    url::element_id,
+};
+
+/// A row of the node list.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeRow {
+    pub name: Str,
+    /// The peer that the node was imported from; empty if local.
+    pub peer: Str,
+    /// IP address or host name.
+    pub address: Str,
+    /// The worst status among its node checks. Service checks do not count.
+    pub status: Health,
+    /// Number of service instances.
+    pub instances: usize,
+    /// Number of instances with a failing service or node check.
+    pub failing: usize,
+    /// Name of the worst node check, if it is failing.
+    pub trouble: Option<Str>,
+}
+
+impl NodeRow {
+    /// Returns the HTML `id` of the row.
+    pub(crate) fn element_id(&self) -> String {
+        element_id("n", &[&self.peer, &self.name])
+    }
+}
+
+/// Returns the scopes that a list covers: the local cluster and every peer, unless the URL selects
+/// one.
+fn scopes(page: &Page, peers: &[PeerRow]) -> Vec<Scope> {
+    let (partition, filter) = (&page.location.tenancy.partition, &page.list.peer);
+    let selected = if page.location.peer.is_empty() { filter } else { &page.location.peer };
+    match &**selected {
+        "" => {
+            let imported = peers.iter().map(|peer| Scope::peer(partition, &peer.name));
+            [Scope::local(partition)].into_iter().chain(imported).collect()
+        }
+        LOCAL_CLUSTER => vec![Scope::local(partition)],
+        peer => vec![Scope::peer(partition, peer)],
+    }
+}
+
+fn instances(reader: &Reader<'_>, scope: Scope, namespace: &Str) -> Vec<CheckServiceNode> {
+    reader.query(&query::InstanceList { scope, namespace: namespace.clone() })
+}
+
+/// Lists the page's services, local ones first.
+pub(super) fn services(reader: &Reader<'_>, page: &Page, peers: &[PeerRow]) -> Vec<ServiceRow> {
+    let exported = consumers(reader, &page.location.tenancy);
+    let mut all = Vec::new();
+    for scope in scopes(page, peers) {
+        let is_local = scope.is_local();
+        let instances = instances(reader, scope, &page.location.tenancy.namespace);
+        let mut rows = ServiceRow::summarize(&instances);
+        for row in rows.iter_mut().filter(|_| is_local) {
+            row.exported_to = exported.get(&row.name).cloned().unwrap_or_default();
+        }
+        all.append(&mut rows);
+    }
+    all
+}
+
+/// Maps each exported service of the namespace to the peers that it is exported to.
+pub(super) fn consumers(reader: &Reader<'_>, tenancy: &Tenancy) -> BTreeMap<Str, BTreeSet<Str>> {
+    reader
+        .query(&query::ExportedServices { partition: tenancy.partition.clone() })
+        .into_iter()
+        .filter(|service| service.namespace == tenancy.namespace)
+        .map(|service| (service.service, service.consumers.peers))
+        .collect()
+}
+
+/// Lists the page's nodes, local ones first.
+pub(super) fn nodes(reader: &Reader<'_>, page: &Page, peers: &[PeerRow]) -> Vec<NodeRow> {
+    let mut all = Vec::new();
+    for scope in scopes(page, peers) {
+        let namespace = &page.location.tenancy.namespace;
+        let nodes = reader.query(&query::NodeList { scope: scope.clone() });
+        let mut counts: BTreeMap<Str, (usize, usize)> = BTreeMap::new();
+        for instance in instances(reader, scope.clone(), namespace) {
+            let (all, failing) = counts.entry(instance.node.node.clone()).or_default();
+            *all += 1;
+            *failing += usize::from(Health::worst(&instance.checks).is_failing());
+        }
+        let (namespace, state) = (namespace.clone(), "any".into());
+        let mut worst: BTreeMap<Str, (Health, Str)> = BTreeMap::new();
+        let checks = reader.query(&query::ChecksInState { scope, namespace, state });
+        for check in checks.iter().filter(|check| check.service_id.is_empty()) {
+            let found = (Health::from_status(&check.status), check.name.clone());
+            let worst = worst.entry(check.node.clone()).or_insert_with(|| found.clone());
+            if found.0 > worst.0 {
+                *worst = found;
+            }
+        }
+        all.extend(nodes.iter().map(|node| {
+            let (status, check) = match worst.remove(&node.node) {
+                Some((status, check)) => (status, Some(check)),
+                None => (Health::Unchecked, None),
+            };
+            let (instances, failing) = counts.remove(&node.node).unwrap_or_default();
+            NodeRow {
+                name: node.node.clone(),
+                peer: node.peer_name.clone(),
+                address: node.address.clone(),
+                status,
+                instances,
+                failing,
+                trouble: check.filter(|_| status.is_failing()),
+            }
+        }));
+    }
+    all
+}

@@ -1,0 +1,87 @@
+//! Data for the form that exports services to a peer.
+
+use std::collections::BTreeMap;
+
+use model::{ConfigEntry, Scope, Str, Tenancy, config_entry::Consumer};
+use serde::{Deserialize, Serialize};
+use state::{Reader, query};
+
+use super::intentions::service_names;
+use crate::{location::PageLocation, url::element_id};
+
+/// The exportable services and the current state of the `exported-services` entry.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Exports {
+    pub peer: Str,
+    /// The entry's modify index, used for check-and-set; 0 if there is no entry.
+    pub index: u64,
+    /// The entry's metadata, preserved on write.
+    pub meta: BTreeMap<Str, Str>,
+    /// Every selectable service, sorted by namespace and name.
+    pub choices: Vec<ExportChoice>,
+}
+
+/// A service that may be exported to the peer.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ExportChoice {
+    /// Service name, or `*` for all current and future services.
+    pub name: Str,
+    pub namespace: Str,
+    /// `true` if it is currently exported to the peer.
+    pub is_chosen: bool,
+    /// The service's other consumers.
+    pub others: Vec<Consumer>,
+    /// `true` if the service has at least one instance.
+    pub exists: bool,
+}
+
+impl ExportChoice {
+    /// Returns the HTML `id` of the checkbox.
+    pub(crate) fn element_id(&self) -> String {
+        element_id("x", &[&self.namespace, &self.name])
+    }
+}
+
+impl Exports {
+    /// Reads the form's data. `peer` must be the stored spelling, because consumers are compared
+    /// case-sensitively.
+    pub(super) fn read(reader: &Reader<'_>, location: &PageLocation, peer: &Str) -> Self {
+        let Tenancy { partition, namespace } = &location.tenancy;
+        let known = service_names(reader, location, Scope::local(partition));
+        let mut choices: BTreeMap<(Str, Str), ExportChoice> = BTreeMap::new();
+        let choice = |namespace: &Str, name: &Str| ExportChoice {
+            name: name.clone(),
+            namespace: namespace.clone(),
+            is_chosen: false,
+            others: Vec::new(),
+            exists: &**name == "*" || known.contains(name),
+        };
+        for name in [Str::from("*")].iter().chain(&known) {
+            choices.insert((namespace.clone(), name.clone()), choice(namespace, name));
+        }
+        let query = query::ConfigEntryGet {
+            tenancy: Tenancy::of_partition(partition),
+            kind: "exported-services".into(),
+            name: partition.clone(),
+        };
+        let (mut index, mut meta) = (0, BTreeMap::new());
+        if let Some(entry) = reader.query(&query)
+            && let ConfigEntry::ExportedServices(entry) = &*entry
+        {
+            (index, meta) = (entry.modify_index, entry.meta.clone());
+            for service in &entry.services {
+                let key = (service.namespace.clone(), service.name.clone());
+                let row =
+                    choices.entry(key).or_insert_with(|| choice(&service.namespace, &service.name));
+                for consumer in &service.consumers {
+                    if consumer.peer == *peer {
+                        row.is_chosen = true;
+                    } else if !row.others.contains(consumer) {
+                        row.others.push(consumer.clone());
+                    }
+                }
+            }
+        }
+        Self { peer: peer.clone(), index, meta, choices: choices.into_values().collect() }
+    }
+}

@@ -1,0 +1,102 @@
+//! Data for the peer page: imported and exported services, and their allowed callers.
+
+use std::collections::BTreeMap;
+
+use model::{Scope, Str, Timestamp, intention::Service, tenancy::ALL_NAMESPACES};
+use serde::{Deserialize, Serialize};
+use state::{Reader, exports::Exported, query};
+
+use super::{PeerCallers, service_row::ServiceRow, sidecars::mesh_endpoints};
+use crate::{live::LivePeerings, location::PageLocation, url::element_id};
+
+/// The details of a peer beyond those in its list row.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Peer {
+    /// The peering's name, in its stored spelling.
+    pub name: Str,
+    pub meta: BTreeMap<Str, Str>,
+    /// Server addresses in dial order; empty if this cluster is the acceptor.
+    pub addresses: Vec<Str>,
+    /// `true` if an operator supplied the addresses when generating the token.
+    pub has_manual_addresses: bool,
+    /// Time of the last message sent to the peer.
+    pub last_send: Option<Timestamp>,
+    /// Services imported from the peer.
+    pub imported: Vec<ServiceRow>,
+    /// Services exported to the peer.
+    pub exported: Vec<ExportRow>,
+}
+
+/// A service exported to the peer.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ExportRow {
+    pub name: Str,
+    pub namespace: Str,
+    /// `true` if anything accepts mesh connections for the service. Otherwise intentions do not
+    /// apply.
+    pub is_in_mesh: bool,
+    /// The intentions for the peer's services; `None` if ACLs may hide some.
+    pub callers: Option<PeerCallers>,
+}
+
+impl ExportRow {
+    /// Returns the HTML `id` of the row.
+    pub(crate) fn element_id(&self) -> String {
+        element_id("e", &[&self.namespace, &self.name])
+    }
+}
+
+impl Peer {
+    pub(super) fn read(
+        reader: &Reader<'_>,
+        live: &LivePeerings,
+        location: &PageLocation,
+        name: &Str,
+    ) -> Option<Self> {
+        let partition = location.tenancy.partition.clone();
+        let query = query::PeeringGet { partition: partition.clone(), name: name.clone() };
+        let stored = reader.query(&query)?;
+        let row = live.overlay(&stored);
+        let name = row.peering.name.clone();
+        let namespace: Str = ALL_NAMESPACES.into();
+        let query = query::ImportedInstances { partition, namespace, peer: name.clone() };
+        let imported = match reader.query(&query) {
+            Some(instances) => ServiceRow::summarize(&instances),
+            None => Vec::new(),
+        };
+        Some(Self {
+            meta: row.peering.meta.clone(),
+            addresses: row.dial_addresses().to_vec(),
+            has_manual_addresses: !row.manual_addresses.is_empty(),
+            last_send: row.peering.stream_status.last_send,
+            imported,
+            exported: exported(reader, location, &name),
+            name,
+        })
+    }
+}
+
+fn exported(reader: &Reader<'_>, location: &PageLocation, peer: &Str) -> Vec<ExportRow> {
+    let partition = location.tenancy.partition.clone();
+    let all = reader.query(&query::ExportedServices { partition });
+    let is_in_mesh = |service: &Exported| {
+        let scope = Scope::local(&location.tenancy.partition);
+        let query = mesh_endpoints(scope, &service.namespace, &service.service);
+        !reader.query_unfiltered(&query).is_empty()
+    };
+    let callers = |service: &Exported| {
+        let mut tenancy = location.tenancy.clone();
+        tenancy.namespace = service.namespace.clone();
+        let destination = Service { name: service.service.clone(), tenancy };
+        PeerCallers::read(reader, &destination, peer)
+    };
+    all.iter()
+        .filter(|service| service.consumers.peers.contains(peer))
+        .map(|service| ExportRow {
+            name: service.service.clone(),
+            namespace: service.namespace.clone(),
+            is_in_mesh: is_in_mesh(service),
+            callers: callers(service),
+        })
+        .collect()
+}

@@ -1,0 +1,72 @@
+//! The summary of a peer that is available to every page.
+
+use model::{
+    PeeringState, Str, Timestamp,
+    peering::{Freshness, StoredPeering},
+};
+use serde::{Deserialize, Serialize};
+
+/// A peer's state and the age of its imported data.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PeerRow {
+    /// The local name of the peering.
+    pub name: Str,
+    /// The local UUID of the peering.
+    pub id: Str,
+    /// The state according to the leader.
+    pub state: PeeringState,
+    /// `true` if this cluster is the dialer.
+    pub dials: bool,
+    /// The peer's datacenter; empty until the peer reports it.
+    pub datacenter: Str,
+    /// Time of the last message from the peer.
+    pub last_contact: Option<Timestamp>,
+    /// The latest confirmation that imported data is current.
+    pub freshness: Option<Freshness>,
+    /// `true` if each side has everything that the other exports.
+    pub synced: bool,
+    /// The error that ended the stream, or the reason a resource was rejected.
+    pub trouble: Option<String>,
+    /// Number of imported services; `None` until a stream has reported it.
+    pub imported: Option<usize>,
+    /// Number of exported services; `None` until a stream has reported it.
+    pub exported: Option<usize>,
+}
+
+impl PeerRow {
+    pub(super) fn new(row: &StoredPeering) -> Self {
+        let (peering, live) = (&row.peering, row.live.as_ref());
+        let status = &peering.stream_status;
+        let freshness = live.and_then(|live| live.freshness);
+        let confirmed_at = freshness.map(|known| match known {
+            Freshness::Heard { at } | Freshness::Verified { at, .. } => at,
+        });
+        let count = |names: &Vec<Str>| live.is_some().then_some(names.len());
+        Self {
+            name: peering.name.clone(),
+            id: peering.id.clone(),
+            state: peering.state,
+            dials: row.is_dialer(),
+            datacenter: peering.remote.datacenter.clone(),
+            last_contact: [status.last_heartbeat, status.last_receive, confirmed_at]
+                .into_iter()
+                .max()
+                .flatten(),
+            freshness,
+            synced: live.is_some_and(|live| live.synced),
+            trouble: live.and_then(|live| live.trouble.clone()),
+            imported: count(&status.imported_services),
+            exported: count(&status.exported_services),
+        }
+    }
+
+    /// Returns `true` if the peering is active but a resource was rejected.
+    pub fn is_degraded(&self) -> bool {
+        self.state == PeeringState::Active && self.trouble.is_some()
+    }
+
+    /// Returns `true` if imported data may be out of date.
+    pub fn is_stale(&self) -> bool {
+        self.state != PeeringState::Active
+    }
+}

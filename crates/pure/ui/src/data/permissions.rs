@@ -1,0 +1,144 @@
+//! The caller's ACL permissions on a page.
+
+use std::collections::BTreeMap;
+
+use model::{
+    Str, Tenancy,
+    acl::{Access, MissingPermission, Names, Permission, Required, Resource},
+    config_entry::permissions::to_delete,
+};
+use serde::{Deserialize, Serialize};
+use state::Reader;
+
+use crate::page::{Page, Topic};
+
+/// A write action that a page offers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum UiAction {
+    /// Generate tokens, and establish or delete peerings.
+    ManagePeerings,
+    /// Edit the `exported-services` config entry.
+    ExportServices,
+    WriteIntentions,
+    WriteKeys,
+    /// Create, edit or delete tokens, policies and roles.
+    ManageAcls,
+}
+
+/// The permissions that the caller lacks on a page.
+#[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct PagePermissions {
+    /// Missing permissions without which the page is empty, such as `service:read`.
+    pub missing_reads: Vec<Str>,
+    /// `true` if ACLs may have filtered the page's results.
+    pub is_partial: bool,
+    /// The missing permission of each denied action, such as `peering:write`.
+    pub missing_permission: BTreeMap<UiAction, Str>,
+}
+
+impl PagePermissions {
+    pub(super) fn read(reader: &Reader<'_>, page: &Page) -> Self {
+        let tenancy = &page.location.tenancy;
+        let read_permission = |resource, names| {
+            let names = if has_names(resource) { names } else { Names::Unnamed };
+            permission(resource, Access::Read, names, tenancy)
+        };
+        let resources = page.topic.resources().iter();
+        let missing_reads = resources
+            .clone()
+            .filter(|resource| {
+                reader.missing_permission(&read_permission(**resource, Names::Any)).is_some()
+            })
+            .map(|resource| format!("{}:read", resource.as_str()).into());
+        let actions = page.topic.actions().iter();
+        let missing_permission = actions.filter_map(|action| {
+            Some((*action, describe_missing(reader.missing_permission(&action.requires(page))?)))
+        });
+        Self {
+            missing_reads: missing_reads.collect(),
+            is_partial: resources.clone().any(|resource| {
+                reader.missing_permission(&read_permission(*resource, Names::Every)).is_some()
+            }),
+            missing_permission: missing_permission.collect(),
+        }
+    }
+}
+
+impl UiAction {
+    fn requires(self, page: &Page) -> Required {
+        let tenancy = &page.location.tenancy;
+        let any = |resource| permission(resource, Access::Write, Names::Any, tenancy);
+        match (self, &page.topic) {
+            (Self::ManagePeerings, _) => {
+                let partition = Tenancy::of_partition(&tenancy.partition);
+                Permission::unnamed(Resource::Peering, Access::Write, &partition)
+            }
+            (Self::ExportServices, _) => {
+                to_delete(tenancy, "exported-services", &tenancy.partition)
+            }
+            (Self::WriteIntentions, Topic::Service { name }) => {
+                Permission::named(Resource::Intention, Access::Write, tenancy, name)
+            }
+            (Self::WriteIntentions, _) => any(Resource::Intention),
+            (Self::WriteKeys, Topic::Key { key }) => {
+                Permission::named(Resource::Key, Access::Write, tenancy, key)
+            }
+            // The key is not known yet, so write access to any key suffices.
+            (Self::WriteKeys, _) => any(Resource::Key),
+            (Self::ManageAcls, _) => Permission::unnamed(Resource::Acl, Access::Write, tenancy),
+        }
+    }
+}
+
+impl Topic {
+    /// Returns the resources that the page displays. It is empty unless the caller can read each of
+    /// them.
+    const fn resources(&self) -> &'static [Resource] {
+        match self {
+            Self::Peers | Self::Peer { .. } | Self::Exports { .. } => &[Resource::Peering],
+            Self::Services | Self::Service { .. } => &[Resource::Service, Resource::Node],
+            Self::Nodes | Self::Node { .. } => &[Resource::Node],
+            Self::Intentions(_) => &[Resource::Intention],
+            Self::Keys { .. } | Self::Key { .. } | Self::NewKey { .. } => &[Resource::Key],
+            Self::Acl(_) => &[Resource::Acl],
+            Self::Login => &[],
+        }
+    }
+
+    /// Returns the page's actions. The first is the one that its dialogs perform.
+    pub(crate) const fn actions(&self) -> &'static [UiAction] {
+        match self {
+            Self::Peers => &[UiAction::ManagePeerings],
+            Self::Peer { .. } => &[UiAction::ManagePeerings, UiAction::ExportServices],
+            Self::Exports { .. } => &[UiAction::ExportServices],
+            Self::Service { .. } | Self::Intentions(_) => &[UiAction::WriteIntentions],
+            Self::Keys { .. } | Self::Key { .. } | Self::NewKey { .. } => &[UiAction::WriteKeys],
+            Self::Acl(_) => &[UiAction::ManageAcls],
+            Self::Services | Self::Nodes | Self::Node { .. } | Self::Login => &[],
+        }
+    }
+}
+
+const fn has_names(resource: Resource) -> bool {
+    !matches!(resource, Resource::Acl | Resource::Peering)
+}
+
+fn permission(resource: Resource, access: Access, names: Names, tenancy: &Tenancy) -> Required {
+    Required::Permission(Permission { resource, access, names, tenancy: tenancy.clone() })
+}
+
+/// Formats a missing permission for display: `key:write on "app/mode"`.
+pub(super) fn describe_missing(missing: MissingPermission) -> Str {
+    match missing {
+        MissingPermission::Permission(Permission { resource, access, names, .. }) => {
+            let permission = format!("{}:{}", resource.as_str(), access.as_str());
+            match names {
+                Names::One(name) | Names::Prefix(name) if !name.is_empty() => {
+                    format!("{permission} on \"{name}\"").into()
+                }
+                _ => permission.into(),
+            }
+        }
+        MissingPermission::Unnamed => "another permission".into(),
+    }
+}

@@ -1,0 +1,123 @@
+//! An intention flattened into a table row.
+
+use std::sync::Arc;
+
+use model::{
+    ConfigEntry, Str,
+    acl::{Access, Permission, Resource},
+    intention::{Intention, Service, by_precedence},
+    tenancy::DEFAULT,
+};
+use serde::{Deserialize, Serialize};
+use state::Reader;
+
+use super::permissions::describe_missing;
+use crate::url::element_id;
+
+/// A single intention: source, destination and effect.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rule {
+    /// The source's peer; empty if local.
+    pub peer: Str,
+    /// Source service name, or `*`.
+    pub source: Str,
+    pub source_namespace: Str,
+    /// The source's partition; empty if it equals the destination's or the source is in a peer.
+    pub source_partition: Str,
+    /// Destination service name, or `*`.
+    pub destination: Str,
+    /// The destination's namespace.
+    pub namespace: Str,
+    pub effect: Effect,
+    pub description: Str,
+    /// The permission needed to edit the intention, if the caller lacks it.
+    pub missing_permission: Option<Str>,
+}
+
+/// The effect of an intention.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Effect {
+    Allow,
+    Deny,
+    /// L7 permissions decide each request by its path, method or headers.
+    L7,
+}
+
+impl Rule {
+    /// Returns the intentions of `entries`, highest precedence first.
+    pub(super) fn from_entries(reader: &Reader<'_>, entries: &[Arc<ConfigEntry>]) -> Vec<Self> {
+        let all = by_precedence(entries.iter().map(|entry| &**entry));
+        let with_permission = |one: &Intention<'_>| {
+            let Service { name, tenancy } = one.destination();
+            let to_write = Permission::named(Resource::Intention, Access::Write, &tenancy, &name);
+            Self {
+                missing_permission: reader.missing_permission(&to_write).map(describe_missing),
+                ..Self::new(one)
+            }
+        };
+        all.iter().map(with_permission).collect()
+    }
+
+    pub(super) fn new(one: &Intention<'_>) -> Self {
+        let (caller, destination) = (one.caller(), one.destination());
+        let partition = caller.service.tenancy.partition;
+        let is_same_partition =
+            !caller.peer.is_empty() || partition == destination.tenancy.partition;
+        Self {
+            source_partition: if is_same_partition { "".into() } else { partition },
+            peer: caller.peer,
+            source: caller.service.name,
+            source_namespace: caller.service.tenancy.namespace,
+            destination: destination.name,
+            namespace: destination.tenancy.namespace,
+            effect: match (one.allows(), one.source.permissions.is_empty()) {
+                (true, _) => Effect::Allow,
+                (false, true) => Effect::Deny,
+                (false, false) => Effect::L7,
+            },
+            description: one.source.description.clone(),
+            missing_permission: None,
+        }
+    }
+
+    /// Returns the HTML `id` of the row.
+    pub(crate) fn element_id(&self) -> String {
+        let Self { peer, source_namespace, source, namespace, destination, .. } = self;
+        match &*self.source_partition {
+            "" => element_id("r", &[peer, source_namespace, source, namespace, destination]),
+            other => element_id("rp", &[other, source_namespace, source, namespace, destination]),
+        }
+    }
+
+    /// Formats the API's `source` parameter: `web`, `team/web` or `peer:east/web`.
+    pub(crate) fn caller(&self) -> String {
+        let name = self.source_name();
+        if self.peer.is_empty() { name } else { format!("peer:{}/{name}", self.peer) }
+    }
+
+    /// Formats the source without its peer: `web`, `team/web` or `finance/team/web`.
+    pub(crate) fn source_name(&self) -> String {
+        match &*self.source_partition {
+            "" => full_name(&self.source_namespace, &self.source),
+            partition => format!("{partition}/{}/{}", self.source_namespace, self.source),
+        }
+    }
+
+    /// Returns `true` if the form on a page of `namespace` can address this intention. The form has
+    /// no namespace or partition fields.
+    pub(crate) fn is_editable_in(&self, namespace: &str) -> bool {
+        let callers = if self.peer.is_empty() { namespace } else { DEFAULT };
+        *self.namespace == *namespace
+            && *self.source_namespace == *callers
+            && self.source_partition.is_empty()
+    }
+
+    /// Formats the API's `destination` parameter.
+    pub(crate) fn destination_name(&self) -> String {
+        full_name(&self.namespace, &self.destination)
+    }
+}
+
+fn full_name(namespace: &str, name: &str) -> String {
+    if namespace == DEFAULT { name.to_owned() } else { format!("{namespace}/{name}") }
+}

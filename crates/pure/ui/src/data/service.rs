@@ -1,0 +1,61 @@
+//! Data for the service page: instances, exports and intentions.
+
+use std::collections::BTreeSet;
+
+use model::{CheckServiceNode, Str, intention::Service as Called};
+use serde::{Deserialize, Serialize};
+use state::{Reader, ServiceQuery};
+
+use super::{
+    Callers,
+    catalog::consumers,
+    sidecars::{is_sidecar, mesh_endpoints},
+};
+use crate::location::PageLocation;
+
+/// A local or imported service.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Service {
+    pub name: Str,
+    pub instances: Vec<CheckServiceNode>,
+    /// The peers that the service is exported to.
+    pub exported_to: BTreeSet<Str>,
+    /// Its sidecar proxies that the token may read.
+    pub sidecars: Vec<CheckServiceNode>,
+    /// `true` if anything accepts mesh connections for the service, even if ACLs hide that
+    /// instance.
+    pub is_in_mesh: bool,
+    /// Matching intentions. Empty for an imported service, because the exporting cluster authorizes
+    /// its callers.
+    pub callers: Callers,
+}
+
+impl Service {
+    pub(super) fn read(reader: &Reader<'_>, location: &PageLocation, name: &Str) -> Option<Self> {
+        let query = ServiceQuery {
+            scope: location.scope(),
+            namespace: location.tenancy.namespace.clone(),
+            name: name.clone(),
+            connect: false,
+            tags: Vec::new(),
+        };
+        let instances = reader.query(&query);
+        let exported_to = match location.peer.is_empty() {
+            true => consumers(reader, &location.tenancy).remove(name).unwrap_or_default(),
+            false => BTreeSet::new(),
+        };
+        let destination = Called { name: name.clone(), tenancy: location.tenancy.clone() };
+        let callers = match location.peer.is_empty() {
+            true => Callers::read(reader, &destination),
+            false => Callers::default(),
+        };
+        let query = mesh_endpoints(location.scope(), &location.tenancy.namespace, name);
+        let mut sidecars = reader.query(&query);
+        let is_in_mesh = !sidecars.is_empty()
+            || !instances.is_empty() && !reader.query_unfiltered(&query).is_empty();
+        sidecars.retain(is_sidecar);
+        let is_known = !(instances.is_empty() && exported_to.is_empty() && callers.rows.is_empty());
+        let name = instances.first().map_or(name, |instance| &instance.service.service).clone();
+        is_known.then_some(Self { name, instances, exported_to, sidecars, is_in_mesh, callers })
+    }
+}

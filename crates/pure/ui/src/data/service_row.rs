@@ -1,0 +1,167 @@
+//! Per-service aggregation of instances and their health.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use model::{CheckServiceNode, CheckStatus, HealthCheck, Str};
+use serde::{Deserialize, Serialize};
+
+use super::sidecars::{Sidecars, is_sidecar};
+use crate::url::element_id;
+
+/// A summary of all instances of one service in one cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServiceRow {
+    pub name: Str,
+    pub namespace: Str,
+    /// The peer that the service was imported from; empty if local.
+    pub peer: Str,
+    /// Service kind, such as `mesh-gateway`; empty for a typical service.
+    pub kind: Str,
+    /// The worst status among the checks of all instances and their sidecars.
+    pub status: Health,
+    /// Number of instances.
+    pub instances: usize,
+    /// Number of instances with no failing check, including those of their sidecars.
+    pub passing: usize,
+    /// `true` if the service has a sidecar or a mesh-native instance.
+    pub is_in_mesh: bool,
+    /// The tags of all instances.
+    pub tags: BTreeSet<Str>,
+    /// Name and node of the worst failing check.
+    pub trouble: Option<(Str, Str)>,
+    /// The peers that the service is exported to.
+    pub exported_to: BTreeSet<Str>,
+}
+
+/// Aggregate health status, ordered from best to worst.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Health {
+    /// There is no check. It counts as healthy, as in DNS.
+    Unchecked,
+    Passing,
+    Warning,
+    Critical,
+}
+
+impl Health {
+    /// Returns the name that Consul's UI uses for the status.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Unchecked => "empty",
+            Self::Passing => "passing",
+            Self::Warning => "warning",
+            Self::Critical => "critical",
+        }
+    }
+
+    /// Parses a check status. Unknown values count as critical.
+    pub(crate) fn from_status(status: &str) -> Self {
+        match CheckStatus::parse(status) {
+            Some(CheckStatus::Passing) => Self::Passing,
+            Some(CheckStatus::Warning) => Self::Warning,
+            _ => Self::Critical,
+        }
+    }
+
+    /// Returns the worst status among `checks`.
+    pub(crate) fn worst<'c>(checks: impl IntoIterator<Item = &'c Arc<HealthCheck>>) -> Self {
+        checks
+            .into_iter()
+            .map(|check| Self::from_status(&check.status))
+            .max()
+            .unwrap_or(Self::Unchecked)
+    }
+
+    /// Returns `true` for warning and critical.
+    pub(crate) const fn is_failing(self) -> bool {
+        matches!(self, Self::Warning | Self::Critical)
+    }
+}
+
+impl ServiceRow {
+    /// Groups one cluster's instances by service, sorted by name. Sidecars get no row; their checks
+    /// count toward their destination service.
+    pub(super) fn summarize(instances: &[CheckServiceNode]) -> Vec<Self> {
+        let sidecars = Sidecars::index_from(instances);
+        let mut rows: BTreeMap<(&Str, &Str), Self> = BTreeMap::new();
+        for instance in instances.iter().filter(|one| !is_sidecar(one)) {
+            let service = &instance.service;
+            let key = (&service.service, &service.namespace);
+            let row = rows.entry(key).or_insert_with(|| Self::empty(instance));
+            row.add(instance, &sidecars.for_instance(instance));
+        }
+        let mut by_destination: BTreeMap<_, Vec<&CheckServiceNode>> = BTreeMap::new();
+        for proxy in instances.iter().filter(|one| is_sidecar(one)) {
+            let destination = proxy.service.proxy.destination_service_name.to_lowercase();
+            let key = (destination, proxy.service.namespace.clone());
+            by_destination.entry(key).or_default().push(proxy);
+        }
+        let mut rows: Vec<Self> = rows.into_values().collect();
+        for row in &mut rows {
+            let key = (row.name.to_lowercase(), row.namespace.clone());
+            for proxy in by_destination.get(&key).into_iter().flatten() {
+                row.is_in_mesh = true;
+                row.add_checks(proxy);
+            }
+        }
+        rows
+    }
+
+    /// Formats the instance count: `3`, or `2 of 3` if some are failing.
+    pub(crate) fn count_label(&self) -> String {
+        match self.instances - self.passing {
+            0 => self.instances.to_string(),
+            _ => format!("{} of {}", self.passing, self.instances),
+        }
+    }
+
+    /// Returns the HTML `id` of the row.
+    pub(crate) fn element_id(&self) -> String {
+        element_id("s", &[&self.peer, &self.namespace, &self.name])
+    }
+
+    fn empty(instance: &CheckServiceNode) -> Self {
+        let service = &instance.service;
+        Self {
+            name: service.service.clone(),
+            namespace: service.namespace.clone(),
+            peer: service.peer_name.clone(),
+            kind: service.kind.clone(),
+            status: Health::Unchecked,
+            instances: 0,
+            passing: 0,
+            is_in_mesh: false,
+            tags: BTreeSet::new(),
+            trouble: None,
+            exported_to: BTreeSet::new(),
+        }
+    }
+
+    fn add(&mut self, instance: &CheckServiceNode, sidecars: &[&CheckServiceNode]) {
+        let checks = instance.checks.iter().chain(sidecars.iter().flat_map(|one| &one.checks));
+        self.instances += 1;
+        self.passing += usize::from(!Health::worst(checks).is_failing());
+        self.is_in_mesh |= instance.service.connect.native;
+        self.tags.extend(instance.service.tags.iter().cloned());
+        self.add_checks(instance);
+    }
+
+    fn add_checks(&mut self, instance: &CheckServiceNode) {
+        let worst = instance.checks.iter().max_by_key(|check| Health::from_status(&check.status));
+        let Some(check) = worst.filter(|check| Health::from_status(&check.status) > self.status)
+        else {
+            return;
+        };
+        self.status = Health::from_status(&check.status);
+        if self.status.is_failing() {
+            let name = if check.name.is_empty() { &check.check_id } else { &check.name };
+            let is_sidecar_check = is_sidecar(instance) && !check.service_id.is_empty();
+            let name =
+                if is_sidecar_check { format!("Sidecar: {name}").into() } else { name.clone() };
+            self.trouble = Some((name, instance.node.node.clone()));
+        }
+    }
+}

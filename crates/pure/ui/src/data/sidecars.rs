@@ -1,0 +1,48 @@
+//! Matches sidecar proxies to the service instances that they front.
+
+use std::collections::BTreeMap;
+
+use model::{CheckServiceNode, Scope, Str, catalog::CONNECT_PROXY};
+use state::ServiceQuery;
+
+/// Sidecar proxies of one cluster, by namespace, destination service and node, all in lower case.
+#[derive(Debug)]
+pub(crate) struct Sidecars<'a>(BTreeMap<[String; 3], Vec<&'a CheckServiceNode>>);
+
+impl<'a> Sidecars<'a> {
+    /// Indexes the sidecars among `instances`.
+    pub(crate) fn index_from(instances: &'a [CheckServiceNode]) -> Self {
+        let mut index: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for proxy in instances.iter().filter(|one| is_sidecar(one)) {
+            let destination = &proxy.service.proxy.destination_service_name;
+            index.entry(key(proxy, destination)).or_default().push(proxy);
+        }
+        Self(index)
+    }
+
+    /// Returns the sidecars of an instance: those on its node whose destination ID is its ID or
+    /// empty.
+    pub(crate) fn for_instance(&self, instance: &CheckServiceNode) -> Vec<&'a CheckServiceNode> {
+        let on_node = self.0.get(&key(instance, &instance.service.service));
+        let matches_instance = |proxy: &&CheckServiceNode| {
+            let id = &proxy.service.proxy.destination_service_id;
+            id.is_empty() || id.eq_ignore_ascii_case(&instance.service.id)
+        };
+        on_node.into_iter().flatten().copied().filter(matches_instance).collect()
+    }
+}
+
+fn key(instance: &CheckServiceNode, service: &str) -> [String; 3] {
+    [&*instance.service.namespace, service, &*instance.node.node].map(str::to_lowercase)
+}
+
+pub(super) fn is_sidecar(instance: &CheckServiceNode) -> bool {
+    &*instance.service.kind == CONNECT_PROXY
+}
+
+/// Builds the query for everything that accepts mesh connections for a service: sidecars, native
+/// instances and terminating gateways.
+pub(super) fn mesh_endpoints(scope: Scope, namespace: &Str, name: &Str) -> ServiceQuery {
+    let (namespace, name) = (namespace.clone(), name.clone());
+    ServiceQuery { scope, namespace, name, connect: true, tags: Vec::new() }
+}

@@ -1,0 +1,123 @@
+//! The datacenter, partition, namespace and peer that a page refers to.
+
+use model::{Scope, Str, Tenancy, tenancy::DEFAULT};
+use serde::{Deserialize, Serialize};
+use syntax::shell::quoted;
+
+use crate::url;
+
+/// The leading segments of a page's path, as in Consul's UI:
+/// `[_PARTITION/][~NAMESPACE/][:PEER/]DATACENTER/`.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct PageLocation {
+    /// The datacenter. The HTTP handler rejects any but the cluster's own.
+    pub datacenter: Str,
+    pub tenancy: Tenancy,
+    /// The peer whose imported data is shown; empty for local data.
+    pub peer: Str,
+}
+
+impl PageLocation {
+    /// Removes the location from the front of `parts`. Returns `None` if there is no datacenter
+    /// segment.
+    pub(crate) fn take(parts: &mut Vec<String>) -> Option<Self> {
+        let mut location =
+            Self { datacenter: "".into(), tenancy: Tenancy::default(), peer: "".into() };
+        while !parts.is_empty() {
+            let part = parts.remove(0);
+            match (part.get(..1), part.get(1..)) {
+                (Some("_"), Some(name)) => location.tenancy.partition = name.into(),
+                (Some("~"), Some(name)) => location.tenancy.namespace = name.into(),
+                (Some(":"), Some(name)) => location.peer = name.into(),
+                (Some(_), _) => {
+                    location.datacenter = part.into();
+                    return Some(location);
+                }
+                _ => return None,
+            }
+        }
+        None
+    }
+
+    /// Returns the catalog scope to read from.
+    pub(crate) fn scope(&self) -> Scope {
+        match &*self.peer {
+            "" => Scope::local(&self.tenancy.partition),
+            peer => Scope::peer(&self.tenancy.partition, peer),
+        }
+    }
+
+    /// Returns the path prefix of pages in this location, for the data of `peer` if it is not
+    /// empty.
+    pub(crate) fn prefix(&self, peer: &str) -> String {
+        let mut path = String::new();
+        for (sigil, name) in [
+            ('_', unless_default(&self.tenancy.partition)),
+            ('~', unless_default(&self.tenancy.namespace)),
+            (':', peer),
+        ] {
+            if !name.is_empty() {
+                path.push(sigil);
+                path.push_str(&url::segment(name));
+                path.push('/');
+            }
+        }
+        path + &url::segment(&self.datacenter) + "/"
+    }
+
+    /// Returns API query parameters such as `partition=lab` and `ns=team`, omitting defaults.
+    pub(crate) fn parameters(&self, level: TenancyLevel) -> Vec<String> {
+        let format_pair = |(key, name): (&str, &str)| format!("{key}={}", url::segment(name));
+        self.names(level, ["partition", "ns"]).map(format_pair).collect()
+    }
+
+    /// Returns CLI flags such as ` -partition lab`, omitting defaults.
+    pub(crate) fn flags(&self, level: TenancyLevel) -> String {
+        let format_pair = |(flag, name): (&str, &str)| format!(" -{flag} {}", quoted(name));
+        self.names(level, ["partition", "namespace"]).map(format_pair).collect()
+    }
+
+    fn names<'s>(
+        &'s self,
+        level: TenancyLevel,
+        keys: [&'static str; 2],
+    ) -> impl Iterator<Item = (&'static str, &'s str)> {
+        let Tenancy { partition, namespace } = &self.tenancy;
+        let namespace =
+            if level == TenancyLevel::Namespace { unless_default(namespace) } else { "" };
+        let names = [unless_default(partition), namespace];
+        keys.into_iter().zip(names).filter(|(_, name)| !name.is_empty())
+    }
+}
+
+/// The tenancy level that an API request or a command addresses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum TenancyLevel {
+    /// An object that is partition-wide or is named with its namespace.
+    Partition,
+    /// An object in one namespace.
+    Namespace,
+}
+
+fn unless_default(name: &str) -> &str {
+    if name == DEFAULT { "" } else { name }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn path_prefix_round_trips() {
+        let mut parts = ["_lab", "~team", ":east", "dc1", "services"].map(str::to_owned).to_vec();
+        let location = PageLocation::take(&mut parts).unwrap();
+        assert_eq!(location.scope(), Scope::peer("lab", "east"));
+        assert_eq!(location.prefix("east"), "_lab/~team/:east/dc1/");
+        assert_eq!(location.flags(TenancyLevel::Namespace), " -partition lab -namespace team");
+        assert_eq!(location.parameters(TenancyLevel::Partition), ["partition=lab"]);
+        assert_eq!(parts, ["services"]);
+        let mut parts = vec!["dc1".to_owned()];
+        assert_eq!(PageLocation::take(&mut parts).unwrap().prefix(""), "dc1/");
+        assert_eq!(PageLocation::take(&mut parts), None);
+    }
+}

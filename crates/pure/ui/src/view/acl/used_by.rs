@@ -1,0 +1,45 @@
+//! The list of tokens and roles that link to a policy or role.
+
+use askama::{Template, filters::HtmlSafe};
+
+use super::to_object;
+use crate::{context::RenderContext, data::UsedBy, page::AclKind};
+
+/// Maximum number of tokens listed by name; the rest are counted.
+const MAX_LISTED_TOKENS: usize = 50;
+
+/// A list of links that renders nothing if the object is unused.
+#[derive(Clone, Debug, Template)]
+#[template(path = "acl_holders.html")]
+pub(super) struct UsedByList {
+    /// Label and URL of each link.
+    links: Vec<(String, String)>,
+    others: usize,
+}
+
+impl HtmlSafe for UsedByList {}
+
+impl UsedByList {
+    pub(super) fn links(context: &RenderContext<'_>, holders: &UsedBy) -> Self {
+        let role = |role: &model::acl::Link| {
+            (format!("role {}", role.name), to_object(context, AclKind::Roles, &role.id))
+        };
+        let tokens = holders.tokens.iter().take(MAX_LISTED_TOKENS);
+        let tokens = tokens.map(|token| {
+            (token.name().to_owned(), to_object(context, AclKind::Tokens, &token.accessor))
+        });
+        Self {
+            links: holders.roles.iter().map(role).chain(tokens).collect(),
+            others: holders.tokens.len().saturating_sub(MAX_LISTED_TOKENS),
+        }
+    }
+
+    /// Returns the warnings for the delete dialog.
+    pub(super) fn consequences(&self) -> Vec<String> {
+        match self.links.len() + self.others {
+            0 => Vec::new(),
+            1 => vec!["It is used by 1 token or role.".to_owned()],
+            count => vec![format!("It is used by {count} tokens or roles.")],
+        }
+    }
+}

@@ -1,0 +1,29 @@
+//! The footer of a truncated list.
+
+use askama::{Template, filters::HtmlSafe};
+
+use crate::{context::RenderContext, page::ListOptions};
+
+/// A row count with a link to the full list. Renders nothing if all rows are shown.
+#[derive(Clone, Debug, Default, Template)]
+#[template(
+    source = r#"{% if shown < all %}<p class="foot soft">{{ shown }} of {{ all }} shown. <a href="{{ to }}">Show all</a></p>{% endif %}"#,
+    ext = "html"
+)]
+pub(super) struct ListFooter {
+    shown: usize,
+    all: usize,
+    to: String,
+}
+
+impl HtmlSafe for ListFooter {}
+
+impl ListFooter {
+    /// Truncates `rows` to the list's limit and returns the footer.
+    pub(super) fn truncate<T>(context: &RenderContext<'_>, path: &str, rows: &mut Vec<T>) -> Self {
+        let (list, all) = (&context.data.page.list, rows.len());
+        let shown = list.visible_rows(all);
+        rows.truncate(shown);
+        Self { shown, all, to: context.to_list(path, &ListOptions { all: true, ..list.clone() }) }
+    }
+}

@@ -1,0 +1,40 @@
+//! The age of imported data, shown wherever such data appears.
+
+use askama::{Template, filters::HtmlSafe};
+use model::peering::Freshness;
+
+use crate::{
+    context::{Age, RenderContext},
+    data::PeerRow,
+};
+
+/// A label for the age of a peer's data:
+///
+/// - `verified 2 s ago`: a proof confirmed that all exported data had been imported.
+/// - `last contact 2 s ago`: the peer sent a message, but no proof.
+/// - `last known state, last contact 3 min ago`: the stream is down.
+#[derive(Clone, Copy, Debug, Template)]
+#[template(source = "{{ words }}{% if let Some(age) = age %} {{ age }}{% endif %}", ext = "html")]
+pub(super) struct FreshnessLabel {
+    words: &'static str,
+    age: Option<Age>,
+}
+
+impl HtmlSafe for FreshnessLabel {}
+
+impl FreshnessLabel {
+    pub(super) fn new(context: &RenderContext<'_>, peer: &PeerRow) -> Self {
+        let verified = |at| (matches!(peer.freshness, Some(Freshness::Verified { .. })), at);
+        let at = match peer.freshness {
+            Some(Freshness::Verified { at, .. } | Freshness::Heard { at }) => Some(at),
+            None => peer.last_contact,
+        };
+        let words = match at.map(verified) {
+            None => "no contact yet",
+            Some((_, _)) if peer.is_stale() => "last known state, last contact",
+            Some((true, _)) => "verified",
+            Some((false, _)) => "last contact",
+        };
+        Self { words, age: at.map(|at| context.ago(&at)) }
+    }
+}

@@ -1,0 +1,153 @@
+//! Every kind of DNS question, with each token as the agent's DNS token.
+
+use agent::Agent;
+use config::AgentTokenKind;
+use dns::{
+    DomainName, ParsedName,
+    RecordType::{self, A, Any, Axfr, Ns, Ptr, Soa, Srv, Txt},
+    codec,
+};
+use model::Secret;
+use product_tests::poll::WAIT_TIMEOUT;
+use serde_json::json;
+use tokio::{
+    net::UdpSocket,
+    time::{Instant, timeout},
+};
+
+use super::{TOKENS, start_default_deny, write};
+
+/// The response code, and the numbers of answers and of additional records.
+type Reply = (u8, u8, u8);
+const ONE: Reply = (0, 1, 0);
+const WITH_ADDRESS: Reply = (0, 1, 1);
+const EMPTY: Reply = (0, 0, 0);
+const SERVFAIL: Reply = (2, 0, 0);
+const NXDOMAIN: Reply = (3, 0, 0);
+const NOTIMP: Reply = (4, 0, 0);
+const REFUSED: Reply = (5, 0, 0);
+
+/// A question and its expected replies: with permission, without it, and with an unknown token.
+type Row = (&'static str, RecordType, [Reply; 3]);
+const GUARDED: [Reply; 3] = [ONE, NXDOMAIN, SERVFAIL];
+
+/// Generates a table and an exhaustive match from the same rows, so a kind without a row does not
+/// compile.
+macro_rules! kinds {
+    ($($kind:ident => $row:expr,)*) => {
+        const KINDS: &[Row] = &[$($row),*];
+
+        fn row_of(asked: &ParsedName) -> Row {
+            match asked {
+                $(ParsedName::$kind { .. } => $row,)*
+            }
+        }
+    };
+}
+
+kinds! {
+    Service => ("web.service.consul", A, GUARDED),
+    Connect => ("web.connect.consul", A, GUARDED),
+    Virtual => ("web.virtual.consul", A, [ONE, EMPTY, SERVFAIL]),
+    Ingress => ("web.ingress.consul", A, GUARDED),
+    Node => ("n2.node.consul", A, GUARDED),
+    PreparedQuery => ("q.query.consul", A, GUARDED),
+    Address => ("7f000002.addr.dc1.consul", A, [ONE; 3]),
+}
+
+/// Other forms and types, and questions that have no kind in their name.
+const OTHERS: &[Row] = &[
+    ("v1.web.service.consul", Any, GUARDED),
+    ("_web._tcp.service.consul", Srv, [WITH_ADDRESS, NXDOMAIN, SERVFAIL]),
+    ("web.service.east.peer.consul", A, GUARDED),
+    ("n2.node.consul", Txt, [EMPTY, NXDOMAIN, SERVFAIL]),
+    ("2.0.0.127.in-addr.arpa", Ptr, [ONE, NXDOMAIN, NXDOMAIN]),
+    ("consul", Ns, [WITH_ADDRESS, EMPTY, EMPTY]),
+    ("consul", Soa, [WITH_ADDRESS, ONE, ONE]),
+    ("consul", Axfr, [NOTIMP; 3]),
+    ("elsewhere.test", A, [REFUSED; 3]),
+];
+
+async fn populate(agent: &Agent) {
+    let web = |partition: &str, peer: &str| json!({"ID": "web", "Service": "web", "Port": 80, "Tags": ["v1"], "Partition": partition, "PeerName": peer});
+    let proxy = json!({"ID": "proxy", "Service": "proxy", "Kind": "connect-proxy", "Port": 81,
+        "Proxy": {"DestinationServiceName": "web"}});
+    let gate = json!({"ID": "gate", "Service": "gate", "Kind": "ingress-gateway", "Port": 82});
+    let query = json!({"ID": "4f3e2d1c-0b9a-4887-9665-544332211000", "Name": "q",
+        "Service": {"Service": "web"}});
+    write(agent, json!({"PreparedQueryPut": {"query": query, "create": true}})).await;
+    crate::peering::token(agent.server(), "east").await;
+    for (partition, peer, service) in [
+        ("default", "", web("default", "")),
+        ("default", "", proxy),
+        ("default", "", gate),
+        ("default", "east", web("default", "east")),
+        ("other", "", web("other", "")),
+    ] {
+        let registration = json!({
+            "scope": {"partition": partition, "peer": peer}, "skip_node_update": false,
+            "node": {"Node": "n2", "Address": "127.0.0.2", "Partition": partition, "PeerName": peer},
+            "service": service, "checks": [],
+        });
+        write(agent, json!({"Register": registration})).await;
+    }
+    let entry = json!({"Kind": "ingress-gateway", "Name": "gate",
+        "Listeners": [{"Port": 83, "Protocol": "tcp", "Services": [{"Name": "web"}]}]});
+    let tenancy = json!({"partition": "default", "namespace": "default"});
+    write(agent, json!({"ConfigPut": {"tenancy": tenancy, "entry": entry, "cas": null}})).await;
+    // The server registers itself in the catalog shortly after startup.
+    let deadline = Instant::now() + WAIT_TIMEOUT;
+    while resolve(agent, "management", "consul", Ns).await == EMPTY {
+        assert!(Instant::now() < deadline, "the zone never got its server");
+    }
+}
+
+async fn resolve(agent: &Agent, token: &str, name: &str, kind: RecordType) -> Reply {
+    agent.agent_tokens().set(AgentTokenKind::Dns, Secret::new(token.to_owned())).unwrap();
+    let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    socket.connect(("127.0.0.1", agent.config().ports.dns.unwrap())).await.unwrap();
+    let packet = codec::encode_question(1, &DomainName::parse(name).unwrap(), kind);
+    socket.send(&packet).await.unwrap();
+    let mut reply = [0; 512];
+    timeout(WAIT_TIMEOUT, socket.recv(&mut reply)).await.unwrap().unwrap();
+    (reply[3] & 0xf, reply[7], reply[11])
+}
+
+#[test]
+fn each_row_asks_a_question_of_its_kind() {
+    for row in KINDS {
+        let labels: Vec<&str> = row.0.trim_end_matches(".consul").split('.').collect();
+        assert_eq!(row_of(&dns::parse(&labels, false).unwrap()), *row);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn dns_answers_follow_agent_token_permissions() {
+    let rules = r#"node_prefix "" { policy = "read" } service_prefix "" { policy = "read" }"#;
+    let agent = start_default_deny(rules).await;
+    populate(&agent).await;
+    let mut wrong = Vec::new();
+    for &(name, kind, [visible, hidden, unknown]) in KINDS.iter().chain(OTHERS) {
+        for token in TOKENS {
+            let expected = match token {
+                "" | "wrong-partition" => hidden,
+                "unknown" => unknown,
+                _ => visible,
+            };
+            let reply = resolve(&agent, token, name, kind).await;
+            if reply != expected {
+                wrong.push(format!("{name} {kind:?} as {token:?}: {reply:?}, not {expected:?}"));
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    // In the other partition, the results are reversed.
+    for (token, expected) in [("wrong-partition", ONE), ("right", NXDOMAIN)] {
+        assert_eq!(
+            resolve(&agent, token, "web.service.other.ap.consul", A).await,
+            expected,
+            "{token}"
+        );
+    }
+    agent.shutdown().await;
+}

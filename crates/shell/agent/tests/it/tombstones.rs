@@ -1,0 +1,206 @@
+//! Deleting a peering while the peer is offline, and reusing its name afterwards.
+
+use agent::Agent;
+use model::{Caller, CheckStatus::Passing, PeeringState, Scope};
+use product_tests::poll::WAIT_TIMEOUT;
+use server::{ReadOptions, Server};
+use state::{Command, query};
+use tokio::time::Instant;
+
+use super::peering::{
+    establish, export, free_port, peer_up, register, start, token, wait_for_state, wait_for_web,
+    web_for,
+};
+
+async fn delete(server: &Server, name: &str) {
+    let delete = Command::PeeringDelete { partition: "default".into(), name: name.into() };
+    server.cluster().command(&Caller::Server, delete).await.unwrap();
+    wait_for_state(server, name, None).await;
+}
+
+/// A cluster that can be restarted with the same data and ports.
+struct RestartableCluster {
+    directory: tempfile::TempDir,
+    ports: [String; 4],
+}
+
+impl RestartableCluster {
+    fn new() -> Self {
+        Self { directory: tempfile::tempdir().unwrap(), ports: [(); 4].map(|()| free_port()) }
+    }
+
+    async fn start(&self) -> Agent {
+        let directory = self.directory.path().to_str().unwrap();
+        let [grpc_tls, server, lan, wan] = &self.ports;
+        let hcl = format!(
+            "server = true bootstrap = true bind_addr = \"127.0.0.1\" datacenter = \"home\"
+            node_name = \"home-node\" data_dir = \"{directory}\" peering {{ enabled = true }}
+            ports {{ http = -1 dns = -1 grpc = -1 grpc_tls = {grpc_tls} server = {server}
+                serf_lan = {lan} serf_wan = {wan} }}"
+        );
+        let args = config::parse_args(&["-hcl", &hcl]).unwrap();
+        let (config, _) = agent::load(&args).unwrap();
+        let (agent, _) = Agent::start(args, config).await.unwrap();
+        let deadline = Instant::now() + WAIT_TIMEOUT;
+        while agent.server().wait_ready().await.is_err() || !agent.server().certificate().is_ready()
+        {
+            assert!(Instant::now() < deadline, "the server never got ready");
+            tokio::task::yield_now().await;
+        }
+        agent
+    }
+}
+
+async fn export_web(from: &Server, to: &Server, to_name: &str, from_name: &str) {
+    register(from, "web-1", Passing).await;
+    export(from, web_for(to_name)).await;
+    wait_for_web(to, from_name, &[("web-1", Passing)]).await;
+}
+
+async fn wait_for_termination(server: &Server, peer: &str) {
+    wait_for_state(server, peer, Some(PeeringState::Terminated)).await;
+    wait_for_web(server, peer, &[]).await;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
+    while !server.store().all_peerings()[0].peering.peer_ca_pems.is_empty() {
+        assert!(Instant::now() < deadline, "the certificates of the peer are still there");
+        tokio::task::yield_now().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn offline_dialer_learns_of_deletion() {
+    let (one, home) = (start("dc1").await, RestartableCluster::new());
+    let two = home.start().await;
+    peer_up(one.server(), two.server()).await;
+    export_web(one.server(), two.server(), "beta", "alpha").await;
+    two.shutdown().await;
+    delete(one.server(), "beta").await;
+
+    let two = home.start().await;
+    wait_for_termination(two.server(), "alpha").await;
+    one.shutdown().await;
+    two.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn offline_acceptor_is_dialed_to_learn_of_deletion() {
+    let (home, two) = (RestartableCluster::new(), start("dc2").await);
+    let one = home.start().await;
+    peer_up(one.server(), two.server()).await;
+    export_web(two.server(), one.server(), "alpha", "beta").await;
+    one.shutdown().await;
+    delete(two.server(), "alpha").await;
+    assert_eq!(state::peering_tombstones::all(&two.server().store()).count(), 1);
+
+    let one = home.start().await;
+    wait_for_termination(one.server(), "beta").await;
+    wait_for_no_tombstones(two.server()).await;
+    one.shutdown().await;
+    two.shutdown().await;
+}
+
+#[tokio::test]
+async fn stops_dialing_acceptor_that_also_deleted_the_peering() {
+    let (acceptor, dialer) = (RestartableCluster::new(), RestartableCluster::new());
+    let (one, two) = (acceptor.start().await, dialer.start().await);
+    peer_up(one.server(), two.server()).await;
+    two.shutdown().await;
+    delete(one.server(), "beta").await;
+    one.shutdown().await;
+    let two = dialer.start().await;
+    delete(two.server(), "alpha").await;
+    assert_eq!(state::peering_tombstones::all(&two.server().store()).count(), 1);
+
+    let one = acceptor.start().await;
+    wait_for_no_tombstones(two.server()).await;
+    one.shutdown().await;
+    two.shutdown().await;
+}
+
+async fn wait_for_no_tombstones(server: &Server) {
+    let deadline = Instant::now() + WAIT_TIMEOUT;
+    while state::peering_tombstones::all(&server.store()).count() > 0 {
+        assert!(Instant::now() < deadline, "the peer was notified but is still being dialed");
+        tokio::task::yield_now().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn offline_peer_imports_are_counted_after_restart() {
+    let (one, home) = (start("dc1").await, RestartableCluster::new());
+    let two = home.start().await;
+    peer_up(one.server(), two.server()).await;
+    export_web(one.server(), two.server(), "beta", "alpha").await;
+    one.shutdown().await;
+    two.shutdown().await;
+
+    let two = home.start().await;
+    let query = query::PeeringGet { partition: "default".into(), name: "alpha".into() };
+    let client = two.server().cluster();
+    let read = client.query(&Caller::Server, &query, ReadOptions::default()).await.unwrap();
+    let Some(row) = read.result.into_value() else { panic!("no peering") };
+    assert_eq!(row.peering.stream_status.imported_services, ["web".into()]);
+
+    // Every read of imported rows runs this query, so it must not count them.
+    let state = query::PeerState { scope: Scope::peer("default", "alpha") };
+    let read = client.query(&Caller::Agent, &state, ReadOptions::default()).await.unwrap();
+    let Some(short) = read.result.into_value() else { panic!("no peering") };
+    assert_eq!(short.peering.state, PeeringState::Failing);
+    assert!(short.live.is_some() && short.peering.stream_status.imported_services.is_empty());
+    two.shutdown().await;
+}
+
+/// A regenerated token is used by a different cluster, which replaces the original peer.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn replaced_peer_also_learns_of_deletion() {
+    let (one, two, three) = (start("dc1").await, start("dc2").await, start("dc3").await);
+    let (alpha, beta, gamma) = (one.server(), two.server(), three.server());
+    peer_up(alpha, beta).await;
+    export_web(alpha, beta, "beta", "alpha").await;
+    let new_token = token(alpha, "beta").await;
+    establish(gamma, "alpha", &new_token).await.unwrap();
+    wait_for_web(gamma, "alpha", &[("web-1", Passing)]).await;
+    delete(alpha, "beta").await;
+    wait_for_termination(gamma, "alpha").await;
+    wait_for_termination(beta, "alpha").await;
+    for agent in [one, two, three] {
+        agent.shutdown().await;
+    }
+}
+
+/// peering/T-11
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn new_token_from_either_side_restores_peering() {
+    let (one, two) = (start("dc1").await, start("dc2").await);
+    let (alpha, beta) = (one.server(), two.server());
+    for _ in 0..2 {
+        peer_up(alpha, beta).await;
+        export_web(beta, alpha, "alpha", "beta").await;
+        delete(beta, "alpha").await;
+        wait_for_state(alpha, "beta", Some(PeeringState::Terminated)).await;
+    }
+    // Peer in the opposite direction, reusing the terminated peering.
+    let back = token(beta, "alpha").await;
+    establish(alpha, "beta", &back).await.unwrap();
+    wait_for_state(alpha, "beta", Some(PeeringState::Active)).await;
+    wait_for_web(alpha, "beta", &[("web-1", Passing)]).await;
+    one.shutdown().await;
+    two.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn unused_local_token_error_suggests_fix() {
+    let (one, two) = (start("dc1").await, start("dc2").await);
+    token(one.server(), "beta").await;
+    let remote_token = token(two.server(), "alpha").await;
+    let error = establish(one.server(), "beta", &remote_token).await.unwrap_err().to_string();
+    assert!(
+        error.contains("expecting to be dialed: beta has an unused token here; use that token")
+            && error.ends_with("delete it with consul peering delete -name beta"),
+        "{error}"
+    );
+    delete(one.server(), "beta").await;
+    establish(one.server(), "beta", &remote_token).await.unwrap();
+    one.shutdown().await;
+    two.shutdown().await;
+}

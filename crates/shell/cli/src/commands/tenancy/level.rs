@@ -1,0 +1,127 @@
+//! The differences between the partition and namespace commands.
+
+use crate::client::flags::FlagGroups;
+use crate::help::HelpPage;
+
+/// A tenancy level: partition or namespace.
+pub(crate) trait TenancyLevel: Default + 'static {
+    /// Name used in messages.
+    const LABEL: &'static str;
+    /// API path for a single object, without its name.
+    const ITEM_PATH: &'static str;
+    /// API path for listing.
+    const LIST_PATH: &'static str;
+    /// Shared flags that the commands accept.
+    const FLAG_GROUPS: FlagGroups;
+    /// `true` if objects at this level have metadata.
+    const HAS_META: bool;
+
+    /// Help page of the group. Those of its subcommands follow.
+    const GROUP: HelpPage;
+    const CREATE: HelpPage;
+    const DELETE: HelpPage;
+    const LIST: HelpPage;
+    const READ: HelpPage;
+    const UPDATE: HelpPage;
+    const WRITE: HelpPage;
+}
+
+/// An admin partition.
+#[derive(Default)]
+pub(crate) struct Partition;
+
+/// A namespace within a partition.
+#[derive(Default)]
+pub(crate) struct Namespace;
+
+macro_rules! noun {
+    ($noun:ident, $word:literal, $groups:expr, $meta:literal, $what:literal) => {
+        impl TenancyLevel for $noun {
+            const LABEL: &'static str = $word;
+            const ITEM_PATH: &'static str = concat!("/v1/", $word);
+            const LIST_PATH: &'static str = concat!("/v1/", $word, "s");
+            const FLAG_GROUPS: FlagGroups = $groups;
+            const HAS_META: bool = $meta;
+
+            const GROUP: HelpPage = HelpPage {
+                path: $word,
+                synopsis: concat!("Manage ", $word, "s, ", $what),
+                usage: &["<subcommand> [options] [args]"],
+                about: &[
+                    concat!("Manage ", $word, "s, ", $what, "."),
+                    concat!("$ consul ", $word, " create -name team-1"),
+                    concat!("$ consul ", $word, " list"),
+                    concat!("$ consul ", $word, " delete team-1"),
+                ],
+            };
+            const CREATE: HelpPage = HelpPage {
+                path: concat!($word, " create"),
+                synopsis: concat!("Create a ", $word),
+                usage: &[concat!("-name <", $word, " name> [options]")],
+                about: &[concat!(
+                    "Create a ",
+                    $word,
+                    ". Fails if one with the same name already exists."
+                )],
+            };
+            const DELETE: HelpPage = HelpPage {
+                path: concat!($word, " delete"),
+                synopsis: concat!("Delete a ", $word, " and its contents"),
+                usage: &["<name>"],
+                about: &[concat!(
+                    "Delete a ",
+                    $word,
+                    " and everything in it, including its services, KV data and config entries."
+                )],
+            };
+            const LIST: HelpPage = HelpPage {
+                path: concat!($word, " list"),
+                synopsis: concat!("List all ", $word, "s"),
+                usage: &[""],
+                about: &[concat!("List the ", $word, "s that the ACL token is allowed to read.")],
+            };
+            const READ: HelpPage = HelpPage {
+                path: concat!($word, " read"),
+                synopsis: concat!("Show a ", $word),
+                usage: &["<name>"],
+                about: &[concat!("Show the details of a ", $word, ".")],
+            };
+            const UPDATE: HelpPage = HelpPage {
+                path: concat!($word, " update"),
+                synopsis: concat!("Update a ", $word),
+                usage: &[concat!("-name <", $word, " name> [options]")],
+                about: &[concat!(
+                    "Replace the description and other attributes of an existing ",
+                    $word,
+                    "."
+                )],
+            };
+            const WRITE: HelpPage = HelpPage {
+                path: concat!($word, " write"),
+                synopsis: concat!("Create or update a ", $word, " from a definition file"),
+                usage: &["[options] <definition>"],
+                about: &[concat!(
+                    "Create or update a ",
+                    $word,
+                    " from its full definition. The argument is the path to an HCL or JSON \
+                     file, or - for standard input."
+                )],
+            };
+        }
+    };
+}
+
+noun!(
+    Partition,
+    "partition",
+    FlagGroups::SERVER,
+    false,
+    "which isolate tenants within one cluster"
+);
+noun!(
+    Namespace,
+    "namespace",
+    FlagGroups::SERVER_PARTITION,
+    true,
+    "which separate services and data within a partition"
+);

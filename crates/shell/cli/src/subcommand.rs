@@ -1,0 +1,187 @@
+//! The [`Subcommand`] trait that every subcommand implements, and its type-erased form for the registry.
+//!
+//! A subcommand is a struct whose fields hold its flags. Dispatch creates it with `Default`, binds
+//! and parses the flags, checks the positional arguments, and then calls [`Subcommand::run`]. The same
+//! flag bindings generate the help page, shell completion and the manual.
+
+use std::future::Future;
+use std::pin::Pin;
+
+use crate::client::flags::ClientFlags;
+use crate::client::{Client, ClientError, ClientOptions};
+use crate::environment::Environment;
+use crate::goflag::{FlagDoc, FlagSet};
+use crate::help::{self, HelpPage};
+use crate::report::{Failure, Report};
+use syntax::flags::FlagError;
+
+/// A subcommand's handling of positional arguments.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum PositionalArgs {
+    /// Passed to the subcommand.
+    Accepted,
+    /// Ignored as in Consul, but with a warning on stderr.
+    Ignored,
+    /// Rejected with an error.
+    Rejected,
+}
+
+/// An executable command, as opposed to a command group.
+pub(crate) trait Subcommand: Default + 'static {
+    /// Help text.
+    const PAGE: HelpPage;
+    /// Handling of positional arguments.
+    const ARGUMENTS: PositionalArgs = PositionalArgs::Ignored;
+    /// Exit code for a flag parsing error.
+    const FLAG_ERROR_EXIT: u8 = 1;
+
+    /// Binds the flags to the command's fields.
+    fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>);
+
+    /// Runs the command.
+    fn run(self, call: &mut Invocation<'_>) -> impl Future<Output = Result<Report, Failure>>;
+}
+
+/// The arguments and environment of one command invocation.
+pub(crate) struct Invocation<'a> {
+    /// Positional arguments.
+    pub(crate) args: Vec<String>,
+    pub(crate) environment: &'a mut Environment,
+}
+
+impl Invocation<'_> {
+    /// Creates an API client from the flags and environment.
+    pub(crate) fn client(&self, flags: &ClientFlags) -> Result<Client, Failure> {
+        self.try_client(flags)
+            .map_err(|error| Failure::new(format!("Error connecting to Consul agent: {error}")))
+    }
+
+    /// Like [`Self::client`], for commands that add their own error prefix.
+    pub(crate) fn try_client(&self, flags: &ClientFlags) -> Result<Client, ClientError> {
+        ClientOptions::resolve(flags, self.environment).and_then(Client::new)
+    }
+
+    /// Prints output while the command is still running. Returns `false` once stdout is closed.
+    pub(crate) fn print(&mut self, report: &Report) -> bool {
+        self.environment.console.print(report);
+        self.environment.console.is_stdout_open()
+    }
+
+    /// Writes a line to stderr while the command is still running.
+    pub(crate) fn print_stderr(&mut self, line: &str) {
+        self.environment.console.print_stderr(line);
+    }
+}
+
+/// An entry in the command registry.
+#[derive(Clone, Copy)]
+pub(crate) struct CommandEntry {
+    pub(crate) page: HelpPage,
+    pub(crate) kind: EntryKind,
+}
+
+/// The kind of a registry entry.
+#[derive(Clone, Copy)]
+pub(crate) enum EntryKind {
+    /// A group of subcommands.
+    Group,
+    /// An executable subcommand.
+    Subcommand(Action),
+    /// A command that the binary runs itself, with functions that return its help page and flags.
+    External(fn() -> String, fn() -> Vec<FlagDoc>),
+}
+
+/// A type-erased subcommand.
+#[derive(Clone, Copy)]
+pub(crate) struct Action {
+    /// Returns the flags, for the help page.
+    pub(crate) flags: fn() -> Vec<FlagDoc>,
+    /// Parses the arguments after the command name and runs the subcommand.
+    pub(crate) run: for<'a> fn(Vec<String>, &'a mut Environment) -> CommandFuture<'a>,
+}
+
+/// The future of a running subcommand.
+pub(crate) type CommandFuture<'a> = Pin<Box<dyn Future<Output = Result<Report, Failure>> + 'a>>;
+
+impl CommandEntry {
+    pub(crate) const fn group(page: HelpPage) -> Self {
+        Self { page, kind: EntryKind::Group }
+    }
+
+    pub(crate) const fn external(
+        page: HelpPage,
+        help: fn() -> String,
+        flags: fn() -> Vec<FlagDoc>,
+    ) -> Self {
+        Self { page, kind: EntryKind::External(help, flags) }
+    }
+
+    /// Returns the flags, sorted by name; empty for a group.
+    pub(crate) fn flags(&self) -> Vec<FlagDoc> {
+        match self.kind {
+            EntryKind::Group => Vec::new(),
+            EntryKind::Subcommand(action) => (action.flags)(),
+            EntryKind::External(_, flags) => flags(),
+        }
+    }
+
+    pub(crate) const fn command<V: Subcommand>() -> Self {
+        Self { page: V::PAGE, kind: EntryKind::Subcommand(Self::action_for::<V>()) }
+    }
+
+    pub(crate) const fn action_for<V: Subcommand>() -> Action {
+        Action { flags: flag_docs::<V>, run: start::<V> }
+    }
+}
+
+/// Renders a subcommand's help page.
+pub(crate) fn help_page<V: Subcommand>() -> String {
+    help::command_help(&V::PAGE, &flag_docs::<V>())
+}
+
+fn flag_docs<V: Subcommand>() -> Vec<FlagDoc> {
+    let mut command = V::default();
+    let mut set = FlagSet::default();
+    command.flags(&mut set);
+    set.docs()
+}
+
+fn start<V: Subcommand>(argv: Vec<String>, environment: &mut Environment) -> CommandFuture<'_> {
+    Box::pin(async move {
+        let mut command = V::default();
+        let mut set = FlagSet::default();
+        command.flags(&mut set);
+        let args = set.parse(argv).map_err(|error| {
+            let path = V::PAGE.path;
+            let text = match error {
+                FlagError::Undefined { suggestion: Some(_), .. } => error.to_string(),
+                _ => format!("{error} (`consul {path} -h` lists the flags)"),
+            };
+            Failure::new(text).exit(V::FLAG_ERROR_EXIT)
+        })?;
+        let is_name_unset = set.is_unset("name");
+        let mut call = Invocation { args, environment };
+        let ignored = match (V::ARGUMENTS, call.args.as_slice()) {
+            (PositionalArgs::Accepted, _) | (_, []) => None,
+            (PositionalArgs::Ignored, [name]) if is_name_unset => Some(name.clone()),
+            (PositionalArgs::Ignored, words) => {
+                let words = words.join(" ");
+                call.print_stderr(&format!("Warning: ignoring the positional arguments: {words}"));
+                None
+            }
+            (PositionalArgs::Rejected, words) => {
+                let text = format!("Too many arguments (expected 0, got {})", words.len());
+                return Err(Failure::new(text));
+            }
+        };
+        let outcome = command.run(&mut call).await;
+        let Some(name) = ignored else { return outcome };
+        // The stray argument was probably meant for `-name`, which most commands require.
+        match outcome {
+            Ok(report) => {
+                Ok(report.notice(format!("Warning: ignored {name}; did you mean -name {name}?")))
+            }
+            Err(failure) => Err(failure.append(&format!("; did you mean -name {name}?"))),
+        }
+    })
+}

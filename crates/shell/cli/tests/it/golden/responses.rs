@@ -1,0 +1,195 @@
+//! Reconstructs the agent's responses for a recorded command.
+
+use serde_json::{Value, json};
+
+use super::transcript::{Command, Recording, Request, Step};
+use crate::server::MockResponse;
+
+/// Returns the responses that the command at step `position` may request.
+pub(super) fn mock_responses(
+    recording: &Recording,
+    position: usize,
+    command: &Command,
+) -> Vec<MockResponse> {
+    let mut mock_responses = write_responses(command);
+    let context = ReplayContext { recording, position, command };
+    let line = command.line();
+    match line.split(' ').take(2).collect::<Vec<_>>().as_slice() {
+        ["members", ..] => mock_responses.push(context.recorded("/v1/agent/members")),
+        ["info"] => mock_responses.push(MockResponse::get("/v1/agent/self", agent_stats(command))),
+        ["catalog", "nodes"] => {
+            mock_responses.push(match command.flag("service") {
+                Some(service) => context.recorded(&format!("/v1/catalog/service/{service}")),
+                None => context.recorded("/v1/catalog/nodes"),
+            });
+        }
+        ["catalog", resource] => {
+            mock_responses.push(context.recorded(&format!("/v1/catalog/{resource}")))
+        }
+        ["kv", "get"] => mock_responses.push(context.recorded("/v1/kv/absent")),
+        ["peering", "list"] => mock_responses.push(context.peerings()),
+        ["peering", "read" | "delete" | "exported-services"] => {
+            mock_responses.extend(context.peering())
+        }
+        ["config", "list"] if command.chapter.starts_with("01") => {
+            mock_responses.push(MockResponse::get("/v1/config/exported-services", json!([])));
+        }
+        ["config", "list"] => mock_responses.push(context.recorded("/v1/config/exported-services")),
+        ["config", "read"] => mock_responses.push(context.entry_at(33)),
+        ["services", "export"] => mock_responses.push(context.entry_at(35)),
+        ["services", "exported-services"] => {
+            mock_responses.push(context.recorded("/v1/exported-services"))
+        }
+        ["intention", "list"] if command.chapter.starts_with("01") => {
+            mock_responses.push(MockResponse::get("/v1/connect/intentions", json!([])));
+        }
+        ["intention", "list"] => mock_responses.push(context.recorded("/v1/connect/intentions")),
+        ["intention", "check"] => {
+            mock_responses.push(context.recorded("/v1/connect/intentions/check"))
+        }
+        ["connect", "ca"] => mock_responses.push(context.recorded("/v1/connect/ca/configuration")),
+        ["operator", "raft"] => mock_responses.push(context.raft_at(17)),
+        _ => {}
+    }
+    mock_responses
+}
+
+/// Returns responses to writes. An error response is derived from the recorded command's stderr.
+fn write_responses(command: &Command) -> Vec<MockResponse> {
+    let expected = command.expected();
+    let rejection = expected.stderr.split_once("Unexpected response code: ").map(|(_, text)| {
+        let (code, body) = text.trim_end().split_once(" (").unwrap();
+        (code.parse().unwrap(), body.strip_suffix(')').unwrap())
+    });
+    let token = json!({ "PeeringToken": expected.stdout.trim() });
+    let name = command.flag("name").unwrap_or_default();
+    let kind = command.flag("kind").unwrap_or_default();
+    vec![
+        match rejection {
+            Some((code, body)) => MockResponse::new("PUT", "/v1/config", code, body),
+            None => MockResponse::put("/v1/config", true),
+        },
+        MockResponse::post("/v1/peering/token", token),
+        MockResponse::post("/v1/peering/establish", json!({})),
+        MockResponse::new("DELETE", &format!("/v1/peering/{name}"), 200, ""),
+        MockResponse::delete(&format!("/v1/config/{kind}/{name}"), json!({})),
+    ]
+}
+
+/// Rebuilds the agent's `Stats` from the recorded output of `consul info`.
+fn agent_stats(command: &Command) -> Value {
+    let mut stats = json!({});
+    let mut section = String::new();
+    for line in command.expected().stdout.lines() {
+        match line.strip_prefix('\t') {
+            Some(pair) => {
+                let (name, value) = pair.split_once(" = ").unwrap();
+                stats[&section][name] = json!(value);
+            }
+            None => line.trim_end_matches(':').clone_into(&mut section),
+        }
+    }
+    json!({ "Stats": stats })
+}
+
+/// A command and its position in the recording.
+struct ReplayContext<'a> {
+    recording: &'a Recording,
+    position: usize,
+    command: &'a Command,
+}
+
+impl ReplayContext<'_> {
+    /// Returns the requests to the same agent, nearest first. Later requests count only within the
+    /// same chapter, and never for a deletion.
+    fn nearest(&self) -> Vec<&Request> {
+        let mut requests: Vec<(usize, &Request)> = Vec::new();
+        for (step_index, step) in self.recording.steps.iter().enumerate() {
+            let Step::Request(request) = step else { continue };
+            let deletes = self.command.words.iter().any(|word| word == "delete");
+            let same_chapter = request.chapter == self.command.chapter;
+            let is_usable = step_index < self.position || (same_chapter && !deletes);
+            if is_usable && request.agent == self.command.agent {
+                let distance =
+                    step_index.abs_diff(self.position) + if same_chapter { 0 } else { 1000 };
+                requests.push((distance, request));
+            }
+        }
+        requests.sort_by_key(|(distance, _)| *distance);
+        requests.into_iter().map(|(_, request)| request).collect()
+    }
+
+    fn find(&self, path: &str) -> &Request {
+        let found = self.nearest().into_iter().find(|r| r.path.split('?').next() == Some(path));
+        found.unwrap_or_else(|| panic!("{path} is not in the recording"))
+    }
+
+    fn recorded(&self, path: &str) -> MockResponse {
+        let request = self.find(path);
+        MockResponse::new("GET", path, request.status, &request.body)
+    }
+
+    /// Returns the peering as recorded nearest to the command, if it existed.
+    fn row(&self, name: &str) -> Option<Value> {
+        for request in self.nearest() {
+            if request.path == format!("/v1/peering/{name}") {
+                return (request.status == 200).then(|| request.json());
+            }
+            if request.path == "/v1/peerings" {
+                let rows = request.json();
+                let row = rows.as_array()?.iter().find(|row| row["Name"] == name);
+                if row.is_some() {
+                    return row.cloned();
+                }
+            }
+        }
+        None
+    }
+
+    fn peering(&self) -> Option<MockResponse> {
+        let name = self.command.flag("name")?;
+        let path = format!("/v1/peering/{name}");
+        Some(match self.row(name) {
+            Some(row) => MockResponse::get(&path, row),
+            None => {
+                MockResponse::new("GET", &path, 404, &format!("Peering not found for \"{name}\""))
+            }
+        })
+    }
+
+    /// Returns the peerings that the command printed, as recorded nearest to it, in reverse order.
+    fn peerings(&self) -> MockResponse {
+        let printed = self.command.expected().stdout;
+        let names: Vec<String> = match serde_json::from_str::<Vec<Value>>(&printed) {
+            Ok(rows) => rows.iter().map(|row| row["Name"].as_str().unwrap().to_owned()).collect(),
+            Err(_) if printed.starts_with("There are no") => Vec::new(),
+            Err(_) => {
+                let first = |line: &str| line.split(' ').next().unwrap().to_owned();
+                printed.lines().skip(1).map(first).collect()
+            }
+        };
+        let rows: Vec<Value> = names.iter().rev().map(|name| self.row(name).unwrap()).collect();
+        MockResponse::get("/v1/peerings", rows)
+    }
+
+    /// Returns the exported-services entry with the given modify index.
+    fn entry_at(&self, index: u64) -> MockResponse {
+        let path = "/v1/config/exported-services/default";
+        let requests = self.nearest();
+        let with_one_service = requests
+            .into_iter()
+            .filter(|request| request.path == path)
+            .map(Request::json)
+            .find(|entry| entry["Services"].as_array().is_some_and(|list| list.len() == 1));
+        let mut entry = with_one_service.unwrap();
+        entry["ModifyIndex"] = json!(index);
+        MockResponse::get(path, entry)
+    }
+
+    fn raft_at(&self, index: u64) -> MockResponse {
+        let path = "/v1/operator/raft/configuration";
+        let mut configuration = self.find(path).json();
+        configuration["Servers"][0]["LastIndex"] = json!(index);
+        MockResponse::get(path, configuration)
+    }
+}

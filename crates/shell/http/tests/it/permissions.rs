@@ -1,0 +1,392 @@
+//! Tests ACL enforcement by sending every request in `data/rights.txt` with a token for each
+//! permission.
+
+mod audit;
+mod cluster;
+mod differences;
+mod hidden;
+mod page_paths;
+mod queries;
+mod reserved_ids;
+mod table;
+
+use std::{collections::BTreeMap, time::SystemTime};
+
+use agent::LogFeed;
+use cluster::{DenyCluster, MANAGEMENT};
+use http_body_util::BodyExt;
+use log_lines::Line;
+use model::Scope;
+use product_tests::poll::WAIT_TIMEOUT;
+use serde_json::json;
+use state::query;
+use table::{Row, rows};
+use tokio::time::timeout;
+
+const TABLE: &str = include_str!("../data/rights.txt");
+
+/// Names from the table's fixtures that must never be visible to a token without permissions in
+/// their partition.
+const HIDDEN: [&str; 6] =
+    ["\"n2\"", "\"db-1\"", "\"api-1\"", "app/a", "web-ttl", "web-sidecar-proxy"];
+
+/// Classifies a response using the table's outcome names.
+fn outcome(response: &crate::cluster::TestResponse) -> String {
+    let lacks = |text: &str| {
+        let (_, permission) = text.split_once(" lacks permission ")?;
+        Some(permission.split(". The anonymous token").next()?.to_owned())
+    };
+    let body = response.body.split(" (reset index: ").next().unwrap_or_default();
+    match (response.status, body) {
+        (405, _) => "no such method".to_owned(),
+        _ if body.contains("not a recognized HTTP API endpoint") => "no such route".to_owned(),
+        (403, "ACL not found") => "unknown".to_owned(),
+        (403, "Permission denied") => "denied".to_owned(),
+        (403, text) => lacks(text).unwrap_or_else(|| format!("refused {text}")),
+        (401, text) => format!("401 {text}"),
+        (409, _) => {
+            let errors = response.json();
+            let permission = errors["Errors"][0]["What"].as_str().and_then(lacks);
+            permission.map_or_else(|| "ok".to_owned(), |permission| format!("409 {permission}"))
+        }
+        _ if response.headers.contains_key("x-consul-results-filtered-by-acls") => "cut".to_owned(),
+        _ => "ok".to_owned(),
+    }
+}
+
+/// acl/A-10, acl/A-19, acl/A-20, acl/A-21, acl/A-26, acl/A-41, peering/I-28
+#[tokio::test(flavor = "multi_thread")]
+async fn every_request_requires_same_permission_as_consul() {
+    let mut fixture = DenyCluster::start().await;
+    fixture.create_tokens().await;
+    let mut mismatches = Vec::new();
+    for (number, row) in rows(TABLE).into_iter().enumerate() {
+        let Row { request, setup, expected } = &row;
+        if expected.is_empty() {
+            let response = fixture.send_row(request, number, Some(MANAGEMENT)).await;
+            assert!(response.status == 200, "{request:?}: {response:?}");
+            continue;
+        }
+        let mut seen: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+        for (turn, name) in fixture.names().enumerate() {
+            let want = row.outcome_for(name);
+            if let Some(setup) = setup {
+                fixture.send_row(setup, number, Some(MANAGEMENT)).await;
+            }
+            let response =
+                fixture.send_row(request, number * 1_000 + turn, fixture.secret(name)).await;
+            let is_unprivileged = name == "nobody" || name.starts_with("wrong-partition");
+            let shows = |word: &&str| response.status == 200 && response.body.contains(word);
+            if let Some(word) = HIDDEN.into_iter().find(shows).filter(|_| is_unprivileged) {
+                seen.entry(format!("shows {word}")).or_default().push(name);
+            }
+            let actual = outcome(&response);
+            if actual != want {
+                seen.entry(format!("{actual} instead of {want}")).or_default().push(name);
+            }
+        }
+        if !seen.is_empty() {
+            mismatches
+                .push(format!("{} {} {}: {seen:#?}", request.method, request.path, request.body));
+        }
+    }
+    timeout(WAIT_TIMEOUT, fixture.agent.leave_requested())
+        .await
+        .expect("the last row makes the agent leave");
+    fixture.agent.shutdown().await;
+    assert!(mismatches.is_empty(), "{} rows:\n{}", mismatches.len(), mismatches.join("\n"));
+}
+
+/// Runs a blocking query on `path` from its current index.
+async fn blocking_query(
+    fixture: &DenyCluster,
+    path: &str,
+    secret: &str,
+) -> crate::cluster::TestResponse {
+    let first = fixture.call("GET", path, String::new(), Some(secret)).await;
+    assert_eq!(first.status, 200, "{first:?}");
+    let separator = if path.contains('?') { '&' } else { '?' };
+    let path = format!("{path}{separator}index={}&wait=10m", first.index());
+    let change = async {
+        // A round trip of another request ensures that the blocking query is registered.
+        fixture.call("GET", "/v1/status/leader", String::new(), None).await;
+        fixture.call("PUT", "/v1/kv/elsewhere", "x".into(), Some(MANAGEMENT)).await;
+    };
+    let read = fixture.call("GET", &path, String::new(), Some(secret));
+    tokio::join!(read, change).0
+}
+
+/// acl/A-24, acl/A-46, acl/A-47
+#[tokio::test(flavor = "multi_thread")]
+async fn permission_change_wakes_blocking_queries() {
+    let fixture = DenyCluster::start().await;
+    fixture.call("PUT", "/v1/kv/a/1", "x".into(), Some(MANAGEMENT)).await;
+    let reads = "key_prefix \"\" { policy = \"read\" }";
+    for (name, change) in [("emptied", ""), ("deleted", "delete")] {
+        let secret = fixture.token(name, reads, json!({})).await;
+        let policy = fixture
+            .call("GET", &format!("/v1/acl/policy/name/{name}"), String::new(), Some(MANAGEMENT))
+            .await;
+        let id = policy.json()["ID"].as_str().unwrap().to_owned();
+        let own_path = fixture.token_path(&secret).await;
+        let change = async {
+            match change {
+                "" => {
+                    let body = json!({"Name": name, "Rules": ""}).to_string();
+                    let path = format!("/v1/acl/policy/{id}");
+                    fixture.call("PUT", &path, body, Some(MANAGEMENT)).await
+                }
+                _ => fixture.call("DELETE", &own_path, String::new(), Some(MANAGEMENT)).await,
+            }
+        };
+        let (list, one, changed) = tokio::join!(
+            blocking_query(&fixture, "/v1/kv/a/?recurse", &secret),
+            blocking_query(&fixture, "/v1/kv/a/1", &secret),
+            change
+        );
+        assert_eq!(changed.status, 200, "{changed:?}");
+        assert_eq!(one.status, 403, "{name}: {one:?}");
+        let expected = if name == "emptied" { "cut" } else { "unknown" };
+        assert_eq!(outcome(&list), expected, "{name}: {list:?}");
+    }
+    fixture.agent.shutdown().await;
+}
+
+/// acl/A-24, acl/A-47
+#[tokio::test(flavor = "multi_thread")]
+async fn permission_change_wakes_service_plan_and_leaf_queries() {
+    let fixture = DenyCluster::start().await;
+    let web = json!({"Name": "web", "Port": 80, "Connect": {"SidecarService": {}}}).to_string();
+    fixture.call("PUT", "/v1/agent/service/register", web, Some(MANAGEMENT)).await;
+    let identity = json!({"ServiceIdentities": [{"ServiceName": "web"}]});
+    let secret = fixture.token("web", "", identity).await;
+    let own_path = fixture.token_path(&secret).await;
+    let mut paths = Vec::new();
+    for (path, param, header) in [
+        ("/v1/agent/service/web", "hash", "x-consul-contenthash"),
+        ("/v1/agent/connect/plan/web-sidecar-proxy", "index", "x-consul-index"),
+        ("/v1/agent/connect/ca/leaf/web", "index", "x-consul-index"),
+    ] {
+        let first = fixture.call("GET", path, String::new(), Some(&secret)).await;
+        assert_eq!(first.status, 200, "{first:?}");
+        paths.push(format!("{path}?{param}={}&wait=10m", first.headers[header]));
+    }
+    let wait = async |path: &str| {
+        let blocking_query = fixture.call("GET", path, String::new(), Some(&secret));
+        timeout(WAIT_TIMEOUT, blocking_query)
+            .await
+            .unwrap_or_else(|_| panic!("{path} is still blocking"))
+    };
+    let change = async {
+        // A round trip of another request ensures that the blocking queries are registered.
+        fixture.call("GET", "/v1/status/leader", String::new(), None).await;
+        fixture.call("PUT", &own_path, "{}".to_owned(), Some(MANAGEMENT)).await
+    };
+    let (service, plan, leaf, changed) =
+        tokio::join!(wait(&paths[0]), wait(&paths[1]), wait(&paths[2]), change);
+    assert_eq!([changed.status, service.status, plan.status, leaf.status], [200, 403, 403, 403]);
+    fixture.agent.shutdown().await;
+}
+
+/// acl/A-47
+#[tokio::test(flavor = "multi_thread")]
+async fn monitor_stream_ends_when_permission_is_revoked() {
+    let fixture = DenyCluster::start().await;
+    let feed = LogFeed::default();
+    fixture.agent.set_log_feed(feed.clone());
+    let rules = "agent_prefix \"\" { policy = \"read\" }";
+    let secret = fixture.token("follows", rules, json!({})).await;
+    let own_path = fixture.token_path(&secret).await;
+    let mut log = fixture.open("/v1/agent/monitor", &secret).await;
+    let put = async |change: serde_json::Value| {
+        let put = fixture.call("PUT", &own_path, change.to_string(), Some(MANAGEMENT)).await;
+        assert_eq!(put.status, 200, "{put:?}");
+    };
+    // The stream survives a token update that keeps the permission.
+    put(json!({"Description": "changed", "Policies": [{"Name": "follows"}]})).await;
+    let (module, message) = ("a.b".to_owned(), "news".to_owned());
+    let (timestamp, level) = (SystemTime::now(), tracing::Level::INFO);
+    feed.publish(Line { timestamp, level, module, message, fields: Vec::new() });
+    assert!(timeout(WAIT_TIMEOUT, log.body_mut().frame()).await.unwrap().is_some());
+    let next = timeout(WAIT_TIMEOUT, log.body_mut().frame());
+    let (next, ()) = tokio::join!(next, put(json!({})));
+    assert!(next.unwrap().is_none(), "the stream ends without a new log line");
+    fixture.agent.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn namespace_tokens_can_read_their_namespace() {
+    let fixture = DenyCluster::start().await;
+    let put = async |path: &str, body: serde_json::Value| {
+        let response = fixture.call("PUT", path, body.to_string(), Some(MANAGEMENT)).await;
+        assert_eq!(response.status, 200, "{path}: {response:?}");
+        response.json()
+    };
+    let get = async |path: &str, secret: Option<&str>| {
+        fixture.call("GET", path, String::new(), secret).await
+    };
+    let rules = "namespace \"team\" { key \"shared\" { policy = \"read\" } }";
+    put("/v1/acl/policy", json!({"Name": "shared", "Rules": rules})).await;
+    let defaults = json!({"PolicyDefaults": [{"Name": "shared"}]});
+    put("/v1/namespace", json!({"Name": "team", "ACLs": defaults})).await;
+    put("/v1/kv/shared?ns=team", json!("x")).await;
+    let web = json!({"Node": "n2", "Address": "10.0.0.2", "Service": {"Service": "web", "Namespace": "team"}});
+    put("/v1/catalog/register", web).await;
+    let template = |name: &str| json!({"TemplatedPolicies": [{"TemplateName": name}]});
+    for links in [
+        json!({"ServiceIdentities": [{"ServiceName": "web"}]}),
+        template("builtin/dns"),
+        template("builtin/nomad-client"),
+    ] {
+        let token = put("/v1/acl/token?ns=team", links.clone()).await;
+        let secret = token["SecretID"].as_str();
+        let found = get("/v1/health/service/web?ns=team", secret).await;
+        assert_eq!(found.json().as_array().map(Vec::len), Some(1), "{links}: {found:?}");
+        let shared = get("/v1/kv/shared?ns=team&raw", secret).await;
+        assert_eq!(shared.status, 200, "{links}: {shared:?}");
+    }
+    let node = json!({"NodeIdentities": [{"NodeName": "n2", "Datacenter": "dc1"}]}).to_string();
+    let rejected = fixture.call("PUT", "/v1/acl/token?ns=team", node, Some(MANAGEMENT)).await;
+    assert!(rejected.body.contains("in the default namespace"), "{rejected:?}");
+    fixture.agent.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn namespace_role_defaults_apply_to_its_tokens() {
+    let fixture = DenyCluster::start().await;
+    let put = async |path: &str, body: serde_json::Value| {
+        let response = fixture.call("PUT", path, body.to_string(), Some(MANAGEMENT)).await;
+        assert_eq!(response.status, 200, "{path}: {response:?}");
+        response.json()
+    };
+    put("/v1/namespace", json!({"Name": "team"})).await;
+    let own_path = "key \"own\" { policy = \"read\" }";
+    let shared = "namespace \"team\" { key \"shared\" { policy = \"read\" } }";
+    // One role is in the namespace; the other is in `default`, whose policies can cover any
+    // namespace.
+    for (ns_query, name, rules) in [("?ns=team", "own", own_path), ("", "shared", shared)] {
+        put(&format!("/v1/acl/policy{ns_query}"), json!({"Name": name, "Rules": rules})).await;
+        let role = json!({"Name": name, "Policies": [{"Name": name}]});
+        put(&format!("/v1/acl/role{ns_query}"), role).await;
+    }
+    let inside = put("/v1/acl/token?ns=team", json!({})).await;
+    let outside = put("/v1/acl/token", json!({})).await;
+    let allowed = async |token: &serde_json::Value| {
+        let mut allowed = Vec::new();
+        for key in ["own", "shared", "other"] {
+            put(&format!("/v1/kv/{key}?ns=team"), json!("x")).await;
+            let path = format!("/v1/kv/{key}?ns=team");
+            let response =
+                fixture.call("GET", &path, String::new(), token["SecretID"].as_str()).await;
+            allowed.extend((response.status == 200).then_some(key));
+        }
+        allowed
+    };
+    assert_eq!(allowed(&inside).await, [""; 0]);
+    let defaults = json!({"RoleDefaults": [{"Name": "own"}, {"Name": "shared"}]});
+    put("/v1/namespace/team", json!({"ACLs": defaults})).await;
+    assert_eq!(allowed(&inside).await, ["own", "shared"]);
+    assert_eq!(allowed(&outside).await, [""; 0]);
+    put("/v1/namespace/team", json!({"ACLs": {"RoleDefaults": [{"Name": "own"}]}})).await;
+    assert_eq!(allowed(&inside).await, ["own"]);
+    fixture.agent.shutdown().await;
+}
+
+/// acl/A-29
+#[tokio::test(flavor = "multi_thread")]
+async fn anonymous_secret_is_equivalent_to_no_token() {
+    let fixture = DenyCluster::start().await;
+    for secret in [Some("anonymous"), None] {
+        let response = fixture.call("GET", "/v1/catalog/nodes", String::new(), secret).await;
+        assert_eq!(outcome(&response), "ok", "{response:?}");
+    }
+    let own_path =
+        fixture.call("GET", "/v1/acl/token/self", String::new(), Some("anonymous")).await;
+    assert_eq!(own_path.json()["Description"], "Anonymous Token");
+
+    // Policies of the anonymous token apply to all requests without a token, including DNS.
+    let lookups = json!({"Name": "lookups", "Rules": "node_prefix \"\" { policy = \"read\" }"});
+    let token = format!("/v1/acl/token/{}", own_path.json()["AccessorID"].as_str().unwrap());
+    let links = json!({"Policies": [{"Name": "lookups"}]});
+    for (path, body) in [("/v1/acl/policy", lookups), (&*token, links)] {
+        let put = fixture.call("PUT", path, body.to_string(), Some(MANAGEMENT)).await;
+        assert_eq!(put.status, 200, "{put:?}");
+    }
+    for secret in [Some("anonymous"), None] {
+        let nodes = fixture.call("GET", "/v1/catalog/nodes", String::new(), secret).await;
+        assert_eq!(nodes.json()[0]["Node"], "alpha-node");
+    }
+    let (client, caller) = (fixture.agent.cluster(), fixture.agent.agent_tokens().dns_caller());
+    let nodes = client.query_stale(&caller, &query::NodeList { scope: Scope::default() }).unwrap();
+    assert_eq!(nodes.len(), 1);
+    fixture.agent.shutdown().await;
+}
+
+/// acl/A-22
+#[tokio::test(flavor = "multi_thread")]
+async fn filter_does_not_reveal_hidden_rows() {
+    let fixture = DenyCluster::start().await;
+    let node = json!({"Node": "n2", "Address": "10.0.0.2"}).to_string();
+    fixture.call("PUT", "/v1/catalog/register", node, Some(MANAGEMENT)).await;
+    let secret = fixture.token("one", "node \"alpha-node\" { policy = \"read\" }", json!({})).await;
+    let query_node = async |node: &str| {
+        let path = format!("/v1/catalog/nodes?filter=Node==%22{node}%22");
+        let response = fixture.call("GET", &path, String::new(), Some(&secret)).await;
+        (response.json().as_array().unwrap().len(), outcome(&response))
+    };
+    // The filtered-by-ACLs header does not depend on the filter expression.
+    assert_eq!(query_node("alpha-node").await, (1, "cut".to_owned()));
+    assert_eq!(query_node("n2").await, (0, "cut".to_owned()));
+    assert_eq!(query_node("absent").await, (0, "cut".to_owned()));
+    fixture.agent.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn intention_match_is_identical_with_and_without_cache() {
+    let fixture = DenyCluster::start().await;
+    for (source, destination) in [("web", "db"), ("shop", "web"), ("shop", "db"), ("*", "*")] {
+        let path =
+            format!("/v1/connect/intentions/exact?source={source}&destination={destination}");
+        let body = json!({"Action": "allow"}).to_string();
+        assert_eq!(fixture.call("PUT", &path, body, Some(MANAGEMENT)).await.status, 200);
+    }
+    let secret = fixture.token("web", "service \"web\" { policy = \"read\" }", json!({})).await;
+    for (by, other_end, want) in
+        [("source", "DestinationName", ["db", "*"]), ("destination", "SourceName", ["shop", "*"])]
+    {
+        // The second `?cached` request is served without the leader.
+        for cached in ["", "&cached", "&cached"] {
+            let path = format!("/v1/connect/intentions/match?by={by}&name=web{cached}");
+            let response = fixture.call("GET", &path, String::new(), Some(&secret)).await.json();
+            let found = response["web"].as_array().unwrap().iter();
+            let found: Vec<&str> = found.map(|one| one[other_end].as_str().unwrap()).collect();
+            assert_eq!(found, want, "{path}");
+        }
+    }
+    fixture.agent.shutdown().await;
+}
+
+/// acl/A-32
+#[tokio::test(flavor = "multi_thread")]
+async fn agent_without_tokens_syncs_catalog() {
+    let fixture = DenyCluster::start().await;
+    let secret = fixture.token("shop", "service \"shop\" { policy = \"write\" }", json!({})).await;
+    let is_registered = async || {
+        let path = "/v1/catalog/services";
+        fixture.call("GET", path, String::new(), Some(MANAGEMENT)).await.body.contains("shop")
+    };
+    let service = json!({"Name": "shop", "Port": 80}).to_string();
+    let put = async |path: &str, body: &str, secret: &str| {
+        let response = fixture.call("PUT", path, body.to_owned(), Some(secret)).await;
+        assert_eq!(response.status, 200, "{response:?}");
+    };
+    put("/v1/agent/service/register", &service, &secret).await;
+    assert!(is_registered().await);
+    // Deregistration must work after the registering token was deleted.
+    let path = fixture.token_path(&secret).await;
+    let deleted = fixture.call("DELETE", &path, String::new(), Some(MANAGEMENT)).await;
+    assert_eq!(deleted.status, 200, "{deleted:?}");
+    put("/v1/agent/service/deregister/shop", "", MANAGEMENT).await;
+    assert!(!is_registered().await);
+    fixture.agent.shutdown().await;
+}

@@ -1,0 +1,269 @@
+//! Tests that a token cannot indirectly modify or discover resources it has no permission for.
+
+use model::Caller;
+use serde_json::{Value, json};
+use state::Command;
+
+use super::cluster::{DenyCluster, MANAGEMENT};
+use crate::cluster::TestResponse;
+
+/// Sends a request and asserts the response status.
+async fn expect(
+    fixture: &DenyCluster,
+    status: u16,
+    (method, path): (&str, &str),
+    body: Value,
+    token: Option<&str>,
+) -> TestResponse {
+    let body = if body.is_null() { String::new() } else { body.to_string() };
+    let response = fixture.call(method, path, body, token).await;
+    assert_eq!(response.status, status, "{method} {path}: {response:?}");
+    response
+}
+
+/// Starts a cluster with checked services in two namespaces, a key and a peering. Also returns a
+/// token that can write the service `mine`.
+async fn populated_cluster() -> (DenyCluster, String) {
+    let fixture = DenyCluster::start().await;
+    let all = Some(MANAGEMENT);
+    let service = |name: &str| json!({"Name": name, "Port": 80, "Check": {"TTL": "10h"}});
+    for (path, body) in [
+        ("/v1/namespace", json!({"Name": "team"})),
+        ("/v1/agent/service/register", service("payments")),
+        ("/v1/agent/service/register?ns=team", service("payments")),
+        ("/v1/agent/service/register", service("mine")),
+        ("/v1/agent/check/register", json!({"Name": "disk", "TTL": "10h"})),
+        ("/v1/kv/hidden", json!("x")),
+    ] {
+        expect(&fixture, 200, ("PUT", path), body, all).await;
+    }
+    let peering = ("POST", "/v1/peering/token");
+    expect(&fixture, 200, peering, json!({"PeerName": "east"}), all).await;
+    let rules =
+        r#"service "mine" { policy = "write" } service "mine-sidecar-proxy" { policy = "write" }"#;
+    let service_token = fixture.token("mine", rules, json!({})).await;
+    (fixture, service_token)
+}
+
+/// acl/A-31
+#[tokio::test(flavor = "multi_thread")]
+async fn cannot_modify_foreign_checks_indirectly() {
+    let (fixture, service_token) = populated_cluster().await;
+    let service_token = Some(&*service_token);
+    for path in ["fail/disk?ns=team", "deregister/disk?ns=team", "fail/disk", "warn/service:mine"] {
+        let path = format!("/v1/agent/check/{path}");
+        expect(&fixture, 403, ("PUT", &path), Value::Null, None).await;
+    }
+    expect(&fixture, 404, ("PUT", "/v1/agent/check/fail/none"), Value::Null, None).await;
+    expect(&fixture, 200, ("PUT", "/v1/agent/check/warn/service:mine"), Value::Null, service_token)
+        .await;
+
+    for id in ["service:payments", "SERVICE:payments", "disk"] {
+        let check = json!({"ID": id, "Name": "c", "TTL": "10h", "ServiceID": "mine"});
+        let service = json!({"Name": "mine", "Check": {"CheckID": id, "TTL": "10h"}});
+        let row = json!({"Node": "alpha-node", "CheckID": id, "Name": "c", "ServiceID": "mine"});
+        let node = json!({"Node": "alpha-node", "SkipNodeUpdate": true, "Check": row});
+        let delete = json!([{"Check": {"Verb": "delete", "Check": row}}]);
+        expect(&fixture, 403, ("PUT", "/v1/agent/check/register"), check, service_token).await;
+        expect(&fixture, 403, ("PUT", "/v1/agent/service/register"), service, service_token).await;
+        expect(&fixture, 403, ("PUT", "/v1/catalog/register"), node, service_token).await;
+        expect(&fixture, 409, ("PUT", "/v1/txn"), delete, service_token).await;
+    }
+
+    // A proxy plan requires `service:read` on its upstreams.
+    let proxy = json!({"Name": "mine", "Port": 80, "Connect": {"SidecarService": {
+        "Proxy": {"Upstreams": [{"DestinationName": "payments", "LocalBindPort": 9191}]},
+    }}});
+    expect(&fixture, 200, ("PUT", "/v1/agent/service/register"), proxy, service_token).await;
+    let plan = ("GET", "/v1/agent/connect/plan/mine-sidecar-proxy");
+    let rejection = expect(&fixture, 403, plan, Value::Null, service_token).await;
+    assert!(rejection.body.contains("'service:read' on \"payments\""), "{rejection:?}");
+    expect(&fixture, 200, plan, Value::Null, Some(MANAGEMENT)).await;
+    fixture.agent.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn hidden_rows_are_indistinguishable_from_absent() {
+    let (fixture, service_token) = populated_cluster().await;
+    let get = async |path: &str, token: Option<&str>| {
+        expect(&fixture, 200, ("GET", path), Value::Null, token).await
+    };
+    // A permission in one namespace or partition does not apply to others.
+    let reads =
+        fixture.token("reads", r#"service "payments" { policy = "read" }"#, json!({})).await;
+    let path = "/v1/agent/health/service/name/payments?ns=*";
+    let visible = fixture.call("GET", path, String::new(), Some(&reads)).await.json();
+    let namespaces: Vec<&Value> =
+        visible.as_array().unwrap().iter().map(|one| &one["Service"]["Namespace"]).collect();
+    assert_eq!(namespaces.len(), 1, "{visible}");
+    assert_eq!(get("/v1/peerings?partition=*", Some(&service_token)).await.json(), json!([]));
+    let all = get("/v1/peerings?partition=*", Some(MANAGEMENT)).await.json();
+    assert_eq!(all[0]["Name"], "east");
+
+    let transact = async |operation: Value, token: Option<&str>| {
+        let response = fixture.call("PUT", "/v1/txn", json!([operation]).to_string(), token).await;
+        (response.status, response.body)
+    };
+    let key = |name: &str| json!({"KV": {"Verb": "get", "Key": name}});
+    let node = |name: &str| json!({"Node": {"Verb": "get", "Node": {"Node": name}}});
+    let service = |id: &str, name: &str| json!({"Service": {"Verb": "get", "Node": "alpha-node", "Service": {"ID": id, "Service": name}}});
+    for token in [None, Some(&*service_token)] {
+        assert_eq!(transact(key("hidden"), token).await, transact(key("absent"), token).await);
+        assert_eq!(transact(node("alpha-node"), token).await, transact(node("n"), token).await);
+        for name in ["", "mine"] {
+            let hidden = transact(service("payments", name), token).await;
+            let absent = transact(service("nopayment", name), token).await;
+            let hidden = (hidden.0, hidden.1.replace("payments", "nopayment"));
+            assert_eq!(hidden, absent, "{name}");
+        }
+    }
+    // `OpIndex` refers to the position in the original request.
+    let both = json!([key("hidden"), service("absent", "mine")]).to_string();
+    let errors = fixture.call("PUT", "/v1/txn", both, Some(&service_token)).await.json();
+    assert_eq!(errors["Errors"][0]["OpIndex"], 1, "{errors}");
+
+    for path in
+        ["/v1/catalog/nodes?peer=", "/v1/health/service/x?peer=", "/v1/health/service/?peer="]
+    {
+        let query_peer = async |peer: &str| {
+            let path = format!("{path}{peer}");
+            let mut response = fixture.call("GET", &path, String::new(), None).await;
+            response.headers.retain(|name, _| name != "x-consul-index" && name != "date");
+            (response.status, response.headers, response.body.replace(peer, "PEER"))
+        };
+        assert_eq!(query_peer("east").await, query_peer("west").await, "{path}");
+    }
+    let known = get("/v1/catalog/nodes?peer=east", Some(MANAGEMENT)).await;
+    assert!(known.headers.keys().any(|name| name.contains("peer")), "{known:?}");
+    fixture.agent.shutdown().await;
+}
+
+/// Cached results and certificates are shared between callers. acl/A-14, acl/A-20, acl/A-23,
+/// acl/A-25, acl/A-50
+#[tokio::test(flavor = "multi_thread")]
+async fn cached_results_are_filtered_per_caller() {
+    let (fixture, service_token) = populated_cluster().await;
+    let leaf = ("GET", "/v1/agent/connect/ca/leaf/payments");
+    expect(&fixture, 200, leaf, Value::Null, Some(MANAGEMENT)).await;
+    expect(&fixture, 403, leaf, Value::Null, Some(&service_token)).await;
+
+    let reads = |key: &str| format!("key \"{key}\" {{ policy = \"read\" }}");
+    let one = fixture.token("one", &reads("k/1"), json!({})).await;
+    let two = fixture.token("two", &reads("k/2"), json!({})).await;
+    let put = async |key: &str| {
+        let path = format!("/v1/kv/{key}");
+        expect(&fixture, 200, ("PUT", &path), json!("x"), Some(MANAGEMENT)).await;
+    };
+    put("k/1").await;
+    put("k/2").await;
+    let names = async |path: &str, token: &str| {
+        let response = expect(&fixture, 200, ("GET", path), Value::Null, Some(token)).await;
+        (response.json(), response.index())
+    };
+    let path = "/v1/kv/k/?keys";
+    let (all, unfiltered_index) = names(path, MANAGEMENT).await;
+    assert_eq!(all, json!(["k/1", "k/2"]));
+    let (first, index) = names(path, &one).await;
+    let (second, other) = names(path, &two).await;
+    assert_eq!((first, second), (json!(["k/1"]), json!(["k/2"])));
+    assert!(
+        index >= unfiltered_index && other >= unfiltered_index,
+        "hidden rows still count toward the index"
+    );
+    expect(&fixture, 404, ("GET", "/v1/kv/k/?recurse"), Value::Null, None).await;
+
+    // Both queries block on the same change.
+    let path = format!("{path}&index={}&wait=10m", index.max(other));
+    let change = async {
+        // A round trip of another request ensures that the blocking queries are registered.
+        fixture.call("GET", "/v1/status/leader", String::new(), None).await;
+        put("k/3").await;
+    };
+    let (first, second, ()) = tokio::join!(names(&path, &one), names(&path, &two), change);
+    assert_eq!((first.0, second.0), (json!(["k/1"]), json!(["k/2"])));
+    fixture.agent.shutdown().await;
+}
+
+/// acl/A-15, acl/A-16, acl/A-18, peering/I-28
+#[tokio::test(flavor = "multi_thread")]
+async fn imported_rows_are_filtered_on_all_endpoints() {
+    let (fixture, _) = populated_cluster().await;
+    let import: Command = serde_json::from_value(json!({"Register": {
+        "scope": {"partition": "default", "peer": "east"},
+        "node": {"Node": "far", "Address": "10.0.0.9", "PeerName": "east"},
+        "skip_node_update": false,
+        "service": {"ID": "far-1", "Service": "far", "PeerName": "east"},
+        "checks": [],
+    }}))
+    .unwrap();
+    fixture.agent.cluster().command(&Caller::Server, import).await.unwrap();
+    let by_name = r#"service "far" { policy = "read" } node "far" { policy = "read" }
+        peering = "write" operator = "write""#;
+    let by_name = fixture.token("by-name", by_name, json!({})).await;
+    let writer_token =
+        fixture.token("calls", r#"service "x" { policy = "write" }"#, json!({})).await;
+    for path in [
+        "/v1/internal/ui/services",
+        "/v1/internal/ui/nodes",
+        "/v1/internal/ui/node/far?peer=east",
+        "/v1/catalog/services?peer=east",
+        "/v1/catalog/nodes?peer=east",
+        "/v1/health/service/far?peer=east",
+    ] {
+        let shows = async |token: &str| {
+            let response = fixture.call("GET", path, String::new(), Some(token)).await;
+            response.body.contains("\"far\"")
+        };
+        assert_eq!((shows(&by_name).await, shows(&writer_token).await), (false, true), "{path}");
+    }
+    fixture.agent.shutdown().await;
+}
+
+/// acl/A-30
+#[tokio::test(flavor = "multi_thread")]
+async fn ui_pages_use_default_token() {
+    let fixture = DenyCluster::with(|config| config.acl.key_list_policy = true).await;
+    let page = async |path: &str| fixture.call("GET", path, String::new(), None).await;
+    let services = page("/ui/dc1/services").await;
+    assert_eq!(services.status, 200, "{services:?}");
+    assert!(services.body.contains("service:read"), "{}", services.body);
+    for (level, status) in [("read", 403), ("list", 200)] {
+        let rules = format!(
+            r#"key_prefix "" {{ policy = "{level}" }} service_prefix "" {{ policy = "read" }} node_prefix "" {{ policy = "read" }}"#
+        );
+        let secret = fixture.token(level, &rules, json!({})).await;
+        let token = json!({"Token": secret});
+        expect(&fixture, 200, ("PUT", "/v1/agent/token/default"), token, Some(MANAGEMENT)).await;
+        let keys = page("/ui/dc1/kv/").await;
+        assert_eq!(keys.status, status, "{level}: {keys:?}");
+        assert!(!page("/ui/dc1/services").await.body.contains("service:read"));
+    }
+    fixture.agent.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ui_endpoints_do_not_reveal_hidden_nodes() {
+    let (fixture, service_token) = populated_cluster().await;
+    for node in ["alpha-node", "absent"] {
+        let path = format!("/v1/internal/ui/node/{node}");
+        let response =
+            expect(&fixture, 404, ("GET", &path), Value::Null, Some(&service_token)).await;
+        assert_eq!(response.headers.get("x-consul-results-filtered-by-acls"), None, "{node}");
+    }
+    let linked = json!([{"Name": "payments"}, {"Name": "idle"}]);
+    let gateway = json!({"Kind": "terminating-gateway", "Name": "out", "Services": linked});
+    expect(&fixture, 200, ("PUT", "/v1/config"), gateway, Some(MANAGEMENT)).await;
+    for (name, nodes, rows) in [
+        ("none", "node \"x\"", 0),
+        ("one", "node \"alpha-node\"", 1),
+        ("all", "node_prefix \"\"", 2),
+    ] {
+        let rules =
+            format!(r#"service_prefix "" {{ policy = "read" }} {nodes} {{ policy = "read" }}"#);
+        let token = fixture.token(name, &rules, json!({})).await;
+        let request = ("GET", "/v1/internal/ui/gateway-services-nodes/out");
+        let visible = expect(&fixture, 200, request, Value::Null, Some(&token)).await.json();
+        assert_eq!(visible.as_array().unwrap().len(), rows, "{name}: {visible}");
+    }
+    fixture.agent.shutdown().await;
+}

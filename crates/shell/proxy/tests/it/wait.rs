@@ -1,0 +1,34 @@
+//! Helpers for waiting with a deadline.
+
+use std::{future::Future, time::Duration};
+
+use tokio::time::{interval, timeout};
+
+/// Generous enough for a loaded machine; reached only when a test fails.
+pub(crate) const TEST_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Polls `attempt` until it returns a value. Panics on timeout.
+pub(crate) async fn until<T, F: Future<Output = Option<T>>>(
+    description: &str,
+    mut attempt: impl FnMut() -> F,
+) -> T {
+    let polling = async {
+        let mut ticker = interval(Duration::from_millis(20));
+        loop {
+            ticker.tick().await;
+            if let Some(value) = attempt().await {
+                return value;
+            }
+        }
+    };
+    timeout(TEST_TIMEOUT, polling)
+        .await
+        .unwrap_or_else(|_| panic!("{description}: not within {TEST_TIMEOUT:?}"))
+}
+
+/// Awaits `future`. Panics on timeout.
+pub(crate) async fn with_timeout<T>(description: &str, future: impl Future<Output = T>) -> T {
+    timeout(TEST_TIMEOUT, future)
+        .await
+        .unwrap_or_else(|_| panic!("{description}: not within {TEST_TIMEOUT:?}"))
+}

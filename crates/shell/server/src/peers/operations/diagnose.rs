@@ -1,0 +1,146 @@
+//! Diagnoses peerings: dials those without a stream, probes those with one, and evaluates the
+//! results.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use futures_util::future::join_all;
+use model::{
+    Str, Tenancy,
+    acl::{Access::Read, Permission, Required, Resource},
+    peering::{Diagnosis, StoredPeering},
+};
+use peering::{ConnectionProbe, DiagnosisInput, diagnose, diagnose_unknown_peer};
+use serde::{Deserialize, Serialize};
+use state::query;
+
+use crate::{
+    RpcError,
+    peers::{
+        PeeringManager,
+        addresses::{peering_addresses, unreachable_addresses},
+        probe::{dial_now, is_responsive, probe_addresses},
+    },
+};
+
+/// Maximum number of peerings diagnosed concurrently.
+const MAX_CONCURRENT_PROBES: usize = 32;
+
+/// A request to diagnose peerings.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ExaminePeerings {
+    pub partition: Str,
+    /// Local name of one peering; empty for all.
+    pub name: Str,
+    /// DNS domain of the requesting agent, without a trailing dot.
+    pub domain: Str,
+    /// Set if that agent allows connections that match no intention.
+    pub default_allow: bool,
+}
+
+impl ExaminePeerings {
+    /// Requires broad read access, because a diagnosis also reveals exports, intentions and service
+    /// health.
+    pub(crate) fn requires(&self) -> Required {
+        let tenancy = Tenancy::of_partition(&self.partition);
+        let all = |resource| Permission::prefixed(resource, Read, &tenancy, &Str::default());
+        Required::All(vec![
+            Permission::unnamed(Resource::Peering, Read, &tenancy),
+            Permission::unnamed(Resource::Mesh, Read, &tenancy),
+            all(Resource::Service),
+            all(Resource::Node),
+        ])
+    }
+}
+
+/// Diagnoses peerings, and export consumers that match no peering. A request for a specific name
+/// always gets a diagnosis.
+///
+/// # Errors
+/// Fails if peering is disabled or there is no leader.
+pub(crate) async fn diagnose_peerings(
+    peerings: &PeeringManager,
+    params: ExaminePeerings,
+) -> Result<Vec<Diagnosis>, RpcError> {
+    peerings.require_peering()?;
+    peerings.replica.wait_ready().await?;
+    let query = query::PeeringList { partition: params.partition.clone() };
+    let mut rows = peerings.replica.store().query(&query);
+    let names: Vec<Str> = rows.iter().map(|row| row.peering.name.clone()).collect();
+    let mut unused = unused_names(peerings, &params.partition, &names);
+    if !params.name.is_empty() {
+        rows.retain(|row| row.peering.name.eq_ignore_ascii_case(&params.name));
+        unused = rows.is_empty().then(|| params.name.clone()).into_iter().collect();
+    }
+    let mut diagnoses = Vec::new();
+    for batch in rows.chunks(MAX_CONCURRENT_PROBES) {
+        diagnoses.extend(
+            join_all(batch.iter().map(|row| diagnose_peering(peerings, &params, row))).await,
+        );
+    }
+    let store = peerings.replica.store();
+    diagnoses.extend(
+        unused.iter().map(|name| diagnose_unknown_peer(&store, &params.partition, name, &names)),
+    );
+    Ok(diagnoses)
+}
+
+/// Returns the peer names that services are exported to but that match no peering.
+fn unused_names(peerings: &PeeringManager, partition: &Str, names: &[Str]) -> BTreeSet<Str> {
+    let query = query::ExportedServices { partition: partition.clone() };
+    let rows = peerings.replica.store().query(&query);
+    let peers = rows.into_iter().flat_map(|row| row.consumers.peers);
+    peers.filter(|peer| !names.contains(peer)).collect()
+}
+
+async fn diagnose_peering(
+    peerings: &PeeringManager,
+    params: &ExaminePeerings,
+    row: &Arc<StoredPeering>,
+) -> Diagnosis {
+    let probe = probe_connection(peerings, row).await;
+    let store = peerings.replica.store();
+    // Reload the row: the probe may have revealed that the peer terminated the peering.
+    let newest = store.peering_with_id(&row.peering.id);
+    let row = peerings.overlay().with_live_stream(newest.as_ref().unwrap_or(row));
+    let options = peerings.replica.options();
+    let addresses = peering_addresses(options)(&store);
+    diagnose(&DiagnosisInput {
+        store: &store,
+        row: &row,
+        probe,
+        address_problems: unreachable_addresses(options, &addresses),
+        local_name: &options.datacenter,
+        domain: &params.domain,
+        default_allow: params.default_allow,
+        now: peerings.replica.now(),
+    })
+}
+
+/// Checks that the peer responds, and otherwise determines why the connection fails.
+async fn probe_connection(peerings: &PeeringManager, row: &StoredPeering) -> ConnectionProbe {
+    let id = &row.peering.id;
+    if !row.peering.state.is_live() {
+        return ConnectionProbe::AwaitingDialer;
+    }
+    let is_running = peerings.streams.is_running(id);
+    if is_running && is_responsive(peerings, id).await {
+        return ConnectionProbe::Responsive;
+    }
+    if !row.is_dialer() {
+        return if is_running {
+            ConnectionProbe::Unresponsive
+        } else {
+            ConnectionProbe::AwaitingDialer
+        };
+    }
+    if is_running {
+        return ConnectionProbe::DialFailed(probe_addresses(row).await);
+    }
+    match dial_now(peerings, row).await {
+        true => ConnectionProbe::Responsive,
+        false => {
+            let failures = peerings.streams.dial_failures(id).into_iter();
+            ConnectionProbe::DialFailed(failures.map(|failure| failure.finding).collect())
+        }
+    }
+}

@@ -1,0 +1,79 @@
+//! Runs each workload on its own thread for the duration of the churn.
+
+use std::sync::Arc;
+use std::thread::JoinHandle;
+
+use super::churn::{
+    BadClient, Catalog, ConfigEntries, DnsQueries, Keys, Peerings, Reader, Services, StepContext,
+    Workload,
+};
+use super::side::Side;
+use super::stop::StopSignal;
+use super::tally::Tally;
+use crate::random::Random;
+
+/// Number of blocking readers per cluster.
+const READERS: u64 = 10;
+const BAD_CLIENTS: u64 = 3;
+
+type Worker = Box<dyn Workload>;
+
+/// The running worker threads.
+pub(super) struct WorkerPool {
+    stop: StopSignal,
+    threads: Vec<JoinHandle<Worker>>,
+    /// KV workloads, one per cluster, retained for their ledgers.
+    pub(super) keys: Vec<Keys>,
+}
+
+impl WorkerPool {
+    /// Spawns all workers.
+    pub(super) fn start(sides: &[Side; 2], seed: u64, tally: &Arc<Tally>) -> Self {
+        let mut random = Random::seeded(seed);
+        let mut workers: Vec<Worker> = vec![Box::new(Peerings::new(sides, random.bits()))];
+        let mut keys = Vec::new();
+        for side in sides {
+            let side_keys = Keys::new(side, random.bits());
+            keys.push(side_keys.clone());
+            workers.push(Box::new(side_keys));
+            workers.push(Box::new(Catalog::new(side, random.bits())));
+            workers.push(Box::new(Services::new(side, random.bits())));
+            workers.push(Box::new(ConfigEntries::new(side, random.bits())));
+            workers.push(Box::new(DnsQueries::new(side, random.bits())));
+            for _ in 0..READERS {
+                workers.push(Box::new(Reader::new(side, random.bits())));
+            }
+            for _ in 0..BAD_CLIENTS {
+                workers.push(Box::new(BadClient::new(side, random.bits())));
+            }
+        }
+        // The workers get their own stop signal because the run continues after them to inspect the
+        // result.
+        let stop = StopSignal::default();
+        let start = |worker: Worker| {
+            let (stop, tally) = (stop.clone(), Arc::clone(tally));
+            std::thread::spawn(move || run_worker(worker, &stop, &tally))
+        };
+        let threads = workers.into_iter().map(start).collect();
+        Self { stop, threads, keys }
+    }
+
+    /// Stops and joins the workers without cleaning up their data.
+    pub(super) fn finish(self) -> Result<Vec<Worker>, String> {
+        self.stop.set();
+        let join = |thread: JoinHandle<Worker>| {
+            thread.join().map_err(|_| "a soak worker panicked".to_owned())
+        };
+        self.threads.into_iter().map(join).collect()
+    }
+}
+
+fn run_worker(mut worker: Worker, stop: &StopSignal, tally: &Tally) -> Worker {
+    while !stop.is_set() {
+        if let Err(error) = worker.step(StepContext { stop, tally }) {
+            tally.error(worker.name(), &error);
+        }
+        stop.pause(worker.interval());
+    }
+    worker
+}

@@ -1,0 +1,44 @@
+//! Ten thousand connections from one address that never start a handshake must not lock out other
+//! callers.
+
+use std::net::{Ipv4Addr, TcpStream};
+
+use product_tests::poll::{self, WAIT_TIMEOUT};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+use super::{MeshFixture, call};
+
+const IDLE_CONNECTIONS: usize = 10_000;
+/// Maximum resident memory of the proxy with all idle connections open, in kB.
+const MAX_RESIDENT_KB: u64 = 100_000;
+
+/// Opens `IDLE_CONNECTIONS` connections, or as many as the open file limit allows.
+fn open_idle_connections(port: u16) -> Vec<TcpStream> {
+    let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
+    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).unwrap();
+    let reserved = 500;
+    let file_limit = maximum.and_then(|max| usize::try_from(max).ok()).unwrap_or(usize::MAX);
+    (0..IDLE_CONNECTIONS.min(file_limit.saturating_sub(reserved)))
+        .map(|_| TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap())
+        .collect()
+}
+
+fn resident_kb(process: u32) -> u64 {
+    let status = std::fs::read_to_string(format!("/proc/{process}/status")).unwrap();
+    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
+    line.trim().trim_end_matches(" kB").parse().unwrap()
+}
+
+#[test]
+fn idle_connections_do_not_lock_out_callers() {
+    let calls = MeshFixture::start("crowd");
+    calls.allow();
+    let mut established = calls.first_successful_call();
+    let idle = open_idle_connections(calls.public_port);
+    assert!(idle.len() >= 1_000, "this system allows too few open files for the test");
+    poll::until(WAIT_TIMEOUT, || call(calls.upstream_port))
+        .unwrap_or_else(|error| panic!("{error}"));
+    super::echo(&mut established, b"still there?").unwrap();
+    let memory = resident_kb(calls.proxies[0].id());
+    assert!(memory < MAX_RESIDENT_KB, "{memory} kB for {} connections", idle.len());
+}

@@ -1,0 +1,116 @@
+//! Runs released data on its original fixed ports, because each cluster has stored the other's
+//! address.
+
+use std::fs::File;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::{Duration, SystemTime};
+
+use product_tests::agent::AgentSpec;
+use product_tests::poll::{self, WAIT_TIMEOUT};
+use product_tests::ports::RELEASE_DATA_PORTS;
+use product_tests::scratch::Scratch;
+use serde_json::{Value, json};
+
+/// One of the two clusters.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Side {
+    A,
+    B,
+}
+
+impl Side {
+    pub(super) fn name(self) -> &'static str {
+        if self == Self::A { "a" } else { "b" }
+    }
+
+    /// Returns this cluster's name for its peer.
+    pub(super) fn peer(self) -> &'static str {
+        if self == Self::A { "cluster-02" } else { "cluster-01" }
+    }
+
+    /// Returns the HTTP port. The other ports are offsets from it.
+    fn http(self) -> u16 {
+        let Range { start, .. } = RELEASE_DATA_PORTS;
+        if self == Self::A { start } else { start + 100 }
+    }
+}
+
+/// A machine-wide lock on the fixed ports.
+#[derive(Debug)]
+pub(super) struct PortLock {
+    _lock: File,
+}
+
+impl PortLock {
+    /// Waits for the lock. It is taken on the temporary directory, which all checkouts share, and
+    /// is released however the process exits.
+    pub(super) fn acquire() -> Self {
+        let dir = File::open(std::env::temp_dir()).unwrap();
+        poll::until(WAIT_TIMEOUT, || dir.try_lock())
+            .expect("another test run holds the fixed ports");
+        Self { _lock: dir }
+    }
+
+    /// Returns the agent spec for one cluster.
+    pub(super) fn plan(&self, binary: &Path, side: Side) -> AgentSpec {
+        let http = side.http();
+        AgentSpec {
+            binary: binary.to_path_buf(),
+            node: format!("{}-node", side.name()),
+            datacenter: if side == Side::A { "dc1" } else { "dc2" }.to_owned(),
+            http,
+            grpc_tls: http + 3,
+            serf_lan: http + 5,
+            server: http + 7,
+            dns: Some(http + 4),
+            extra_hcl: format!("ports {{ grpc = {} serf_wan = {} }}", http + 2, http + 6),
+            env: Vec::new(),
+        }
+    }
+
+    /// Unpacks a copy of the release's data into the agent's data directory.
+    pub(super) fn unpack(&self, scratch: &Scratch, release: &Path, side: Side) {
+        let archive = release.join(format!("{}.tar.gz", side.name()));
+        let mut tar = Command::new("tar");
+        tar.arg("-xzf").arg(&archive).arg("-C").arg(scratch.dir());
+        assert!(tar.status().unwrap().success(), "{}", archive.display());
+        let data = scratch.path(&format!("{}-node-data", side.name()));
+        std::fs::rename(scratch.path(side.name()), &data).unwrap();
+        for file in json_files(&data.join("checks")) {
+            edit(&file, |check| redirect_tcp_check(check, side.http()));
+        }
+        for file in json_files(&data.join("checks/state")) {
+            edit(&file, extend_ttl);
+        }
+    }
+}
+
+/// Points TCP checks at the agent's own port, so that they contact nothing else. A loopback host is
+/// kept: the agent does not listen there, and the check fails as it was recorded.
+fn redirect_tcp_check(check: &mut Value, port: u16) {
+    if let Some(address) = check["ChkType"].get_mut("TCP") {
+        let host = address.as_str().and_then(|address| address.split(':').next());
+        let host = host.filter(|host| host.starts_with("127.")).unwrap_or("127.0.0.1");
+        *address = json!(format!("{host}:{port}"));
+    }
+}
+
+/// Extends a persisted TTL check status, which may have expired since the release.
+fn extend_ttl(state: &mut Value) {
+    let tomorrow = SystemTime::now() + Duration::from_hours(24);
+    let since = tomorrow.duration_since(SystemTime::UNIX_EPOCH).unwrap();
+    state["Expires"] = json!(since.as_secs());
+}
+
+fn json_files(dir: &Path) -> Vec<PathBuf> {
+    let files = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
+    files.filter(|path| path.extension().is_some_and(|extension| extension == "json")).collect()
+}
+
+fn edit(path: &Path, change: impl FnOnce(&mut Value)) {
+    let mut value = serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap();
+    change(&mut value);
+    std::fs::write(path, value.to_string()).unwrap();
+}
