@@ -13,7 +13,7 @@ usage: cargo xtask bench NAME=PATH [NAME=PATH …] [--cases=kv,dns] [--rounds=5]
 /// case.
 pub const ENVOY: &str = "envoy";
 
-/// Maximum `--seconds`, so that a typo cannot start a run of days.
+/// Maximum `--seconds`, so that a typo cannot start a run that takes days.
 const MAX_SECONDS: f64 = 600.0;
 
 /// Maximum `--size`, which corresponds to a million instances.
@@ -120,7 +120,8 @@ fn plan(args: &[String]) -> Result<BenchPlan, String> {
     if plan.subjects.is_empty() { Err(USAGE.to_owned()) } else { Ok(plan) }
 }
 
-/// Returns `true` if `name` is usable in node and file names. `limit` is reserved.
+/// Returns `true` if `name` is usable in node and file names. The name `limit` is reserved for the
+/// baseline's column.
 fn is_valid_name(name: &str) -> bool {
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || c == '-';
     !name.is_empty() && name != "limit" && !name.starts_with('-') && name.chars().all(is_allowed)

@@ -34,7 +34,7 @@ pub enum Case {
     Readers,
     /// Establishing and syncing a peering.
     Peering,
-    /// Calls between services, through their sidecars.
+    /// Requests between services, through their sidecars.
     Calls,
     /// Cost of single queries and writes with many instances.
     Growth,

@@ -19,7 +19,7 @@ const SERVER_TLS: &str =
 const CLIENT_TLS: &str =
     "type.googleapis.com/envoy.extensions.transport_sockets.tls.v3.UpstreamTlsContext";
 
-/// The loopback ports that a call passes through.
+/// The loopback ports that a request passes through.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct CallRoute {
     /// Upstream listener of the caller's sidecar.

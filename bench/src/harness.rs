@@ -39,7 +39,8 @@ pub enum Target {
     Consul(String, PathBuf),
     /// Column name and path of an Envoy binary, which acts only as a sidecar.
     Envoy(String, PathBuf),
-    /// The baseline that shows this machine's limit: canned responses, echoes and a bare log.
+    /// The baseline server, which has no application logic and shows the best result achievable on
+    /// this machine.
     Limit,
 }
 
@@ -63,7 +64,7 @@ impl Target {
 pub struct Harness {
     /// Duration of each load phase.
     pub window: Duration,
-    /// See [`crate::arguments::AgentSpec::size`].
+    /// See [`crate::arguments::BenchPlan::size`].
     size: usize,
     scratch: Scratch,
     data: PathBuf,
@@ -108,7 +109,7 @@ impl Harness {
         self.window < SMOKE_TEST_WINDOW
     }
 
-    /// See [`crate::arguments::AgentSpec::size`].
+    /// Returns the amount of preloaded data; see [`crate::arguments::BenchPlan::size`].
     pub const fn size(&self) -> usize {
         self.size
     }
@@ -139,7 +140,7 @@ impl Harness {
                 plan.extra_hcl = format!("{SETTINGS}\n{settings}");
                 (plan.prepare_command(consul(binary), &self.scratch, &data)?, Some(plan))
             }
-            Target::Envoy(name, _) => return Err(format!("{name} is an Envoy, not a server")),
+            Target::Envoy(name, _) => return Err(format!("{name} is an Envoy binary and cannot run as a server")),
             Target::Limit => {
                 let mut command = Command::new(&self.bench_binary);
                 let ports = [ports.http.to_string(), ports.dns.to_string()];

@@ -5,9 +5,9 @@
 //! single-threaded generator in `load`, and reads CPU and memory usage from `/proc`. Responses are
 //! verified, so that a fast but wrong server fails the case.
 //!
-//! `limit` is a baseline server with no application logic, which shows what the machine allows.
-//! `results` prints medians and ratios against the goals in `metric`, and `profile` runs one case
-//! under `perf`.
+//! `baseline` is a server with no application logic, which shows the best result achievable on the
+//! machine; its column is named "limit". `results` prints medians and ratios against the goals in
+//! `metric`, and `profile` runs one case under `perf`.
 
 pub mod statistics;
 

@@ -21,7 +21,7 @@ use commit::Log;
 pub const KEY_BYTES: usize = 266;
 /// Approximate size of a health response with 20 instances, in bytes.
 pub const HEALTH_BYTES: usize = 15_800;
-/// Approximate size of that response when gzipped, in bytes.
+/// Approximate size of a gzipped health response with 20 instances, in bytes.
 pub const GZIPPED_HEALTH_BYTES: usize = 1_600;
 
 /// Returns a request for a response of `bytes` bytes.

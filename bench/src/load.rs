@@ -79,7 +79,7 @@ pub async fn drive<J: Job>(
     }
     let (mut load, mut jobs) = (LoadStats::default(), Vec::new());
     while let Some(finished) = tasks.join_next().await {
-        let (part, job) = finished.map_err(|e| format!("a client ended early: {e}"))??;
+        let (part, job) = finished.map_err(|e| format!("a client task failed: {e}"))??;
         load.merge(&part);
         jobs.push(job);
     }

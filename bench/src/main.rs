@@ -51,6 +51,6 @@ fn output_dir() -> std::path::PathBuf {
 
 fn create_harness(plan: &BenchPlan) -> Result<Harness, String> {
     let bench_binary =
-        std::env::current_exe().map_err(|e| format!("cannot find this program: {e}"))?;
+        std::env::current_exe().map_err(|e| format!("cannot determine the path of this executable: {e}"))?;
     Harness::new(&output_dir(), &bench_binary, plan.window, plan.size)
 }

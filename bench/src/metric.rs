@@ -14,8 +14,9 @@ pub struct Metric {
 }
 
 impl Metric {
-    /// Returns `true` if the baseline server also reports this metric. It has no sessions, ACLs,
-    /// sidecars or stored data, and only simulates one replicated change for peering.
+    /// Returns `true` if the baseline server also reports this metric. The baseline has no session
+    /// expiry, ACLs, sidecars or stored data, and for peering it simulates only one replicated
+    /// change.
     pub fn has_limit(&self) -> bool {
         match self.case {
             Case::Expiry | Case::Tokens => false,
@@ -36,9 +37,11 @@ pub enum Goal {
     AtLeast(f64),
     /// At most this multiple of the other binary's value.
     AtMost(f64),
-    /// At least the first multiple of the other binary's value, or the second of the baseline's.
+    /// At least the first factor times the other binary's value, or at least the second factor
+    /// times the baseline's.
     AtLeastOrLimit(f64, f64),
-    /// At most the first multiple of the other binary's value, or the second of the baseline's.
+    /// At most the first factor times the other binary's value, or at most the second factor times
+    /// the baseline's.
     AtMostOrLimit(f64, f64),
     /// At most this absolute value.
     Below(f64),

@@ -43,7 +43,7 @@ pub fn run(
                         error
                     }
                 };
-                writeln!(progress, "{line}").map_err(|e| format!("cannot print: {e}"))?;
+                writeln!(progress, "{line}").map_err(|e| format!("cannot write progress: {e}"))?;
             }
             // Rotate the order so that no binary always runs first.
             targets.rotate_left(1);

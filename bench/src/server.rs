@@ -97,7 +97,7 @@ impl Server {
             let error = match timeout(attempt_timeout, self.write_once()).await {
                 Ok(Ok(())) => return Ok(()),
                 Ok(Err(error)) => error,
-                Err(_) => format!("no response within {attempt_timeout:?}"),
+                Err(_) => format!("timed out after {attempt_timeout:?}"),
             };
             attempt_timeout += attempt_timeout / 50;
             if let Some(status) = self.process.exit_status() {
@@ -135,7 +135,7 @@ impl Server {
         })
     }
 
-    /// Like [`Self::ask`], but retries while a newly started server is not ready.
+    /// Like [`Self::request_json`], but retries while a newly started server is not ready.
     pub async fn request_with_retry(
         &self,
         method: &str,

@@ -1,4 +1,5 @@
-//! Sets up a call path from a local port through the caller's and callee's sidecars to a service.
+//! Sets up a request path from a local port, through the client's sidecar and the service's
+//! sidecar, to the service.
 
 use std::process::Command;
 use std::time::{Duration, Instant};

@@ -8,9 +8,7 @@ use std::{
 /// A corpus file.
 #[derive(Clone, Debug)]
 pub struct Input {
-    /// Path of the file.
     pub path: PathBuf,
-    /// Contents of the file.
     pub bytes: Vec<u8>,
 }
 

@@ -1,7 +1,7 @@
 //! Invariants and input helpers shared by the targets.
 
-/// Allowance for fixed text in any output, in bytes. Each input byte may add `MAX_EXPANSION` more, to
-/// allow for escaping.
+/// Number of bytes of fixed text allowed in any output. Each input byte may add up to
+/// `MAX_EXPANSION` more bytes, to allow for escaping.
 const FIXED_OVERHEAD: usize = 1_024;
 const MAX_EXPANSION: usize = 16;
 

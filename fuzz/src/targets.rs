@@ -1,7 +1,7 @@
 //! One module per target. Its `run` checks the invariants for one input, and its `DICTIONARY` lists
 //! tokens for the mutator.
 
-// User-facing languages.
+// Parsers of user-written text.
 pub mod filter;
 pub mod go_duration;
 pub mod go_time;

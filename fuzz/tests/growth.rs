@@ -35,8 +35,8 @@ fn cpu_time(run: fn(&[u8]), input: &[u8]) -> Duration {
     now() - start
 }
 
-/// Describes the timings if they grow superlinearly. `long` must be [`LENGTH_FACTOR`] times as long as
-/// `short`.
+/// Returns a description of the timings if run time grows superlinearly from `short` to `long`,
+/// which must be [`LENGTH_FACTOR`] times as long.
 fn superlinear_growth(run: fn(&[u8]), short: &[u8], long: &[u8]) -> Option<String> {
     // Noise only adds time, so one passing attempt is enough.
     let mut text = None;
@@ -98,7 +98,7 @@ fn repeated_fragment_costs_linear_time() {
 }
 
 #[test]
-fn detects_planted_quadratic_parser() {
+fn detects_quadratic_parser() {
     let planted = |data: &[u8]| {
         let found = data.iter().filter(|byte| !data.contains(&byte.wrapping_add(1))).count();
         assert!(found <= data.len());

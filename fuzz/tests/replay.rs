@@ -27,7 +27,7 @@ thread_local! {
     static IN_TARGET: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Panics on background threads, such as an agent's while it serves a request.
+/// Messages of panics on background threads, such as an agent's worker threads.
 static BACKGROUND_PANICS: Mutex<Vec<String>> = Mutex::new(Vec::new());
 
 fn install_panic_hook() {
@@ -60,7 +60,7 @@ fn panic_message(target: &Target, bytes: &[u8]) -> Option<String> {
 /// Runs the corpus and its mutations. The first failing mutation is saved to a file.
 fn replay(target: &Target) -> Result<(), String> {
     let inputs = corpus::load(target.name)
-        .map_err(|error| format!("{}: the corpus cannot be read: {error}", target.name))?;
+        .map_err(|error| format!("{}: failed to read the corpus: {error}", target.name))?;
     if inputs.is_empty() {
         return Err(format!("{}: the corpus is empty", target.name));
     }
@@ -101,14 +101,14 @@ fn corpus_and_mutations_uphold_invariants() {
                 continue;
             }
             if let Err(problem) = replay(target) {
-                problems.lock().expect("no test panicked").push(problem);
+                problems.lock().expect("the lock is not poisoned").push(problem);
             }
         }
     };
     let workers = thread::available_parallelism().map_or(1, usize::from).min(4);
     thread::scope(|scope| (0..workers).for_each(|_| drop(scope.spawn(work))));
-    let mut problems = problems.into_inner().expect("no test panicked");
-    problems.extend(BACKGROUND_PANICS.lock().expect("no test panicked").drain(..));
+    let mut problems = problems.into_inner().expect("the lock is not poisoned");
+    problems.extend(BACKGROUND_PANICS.lock().expect("the lock is not poisoned").drain(..));
     assert!(problems.is_empty(), "{}", problems.join("\n"));
 }
 
@@ -140,7 +140,7 @@ fn mutations_find_planted_panic() {
 #[test]
 fn missing_corpus_is_an_error() {
     let target = Target { name: "nobody", run: |_| {}, mutations: 1, dictionary: &[], longest: 1 };
-    assert!(replay(&target).unwrap_err().contains("cannot be read"));
+    assert!(replay(&target).unwrap_err().contains("failed to read the corpus"));
 }
 
 #[test]

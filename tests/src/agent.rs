@@ -16,7 +16,7 @@ use crate::{log, ports};
 #[derive(Debug, Clone)]
 pub struct AgentSpec {
     pub binary: PathBuf,
-    /// Node name, also used to name the agent's files.
+    /// Node name, also used to name the agent's configuration file, log and data directory.
     pub node: String,
     pub datacenter: String,
     pub http: u16,

@@ -52,7 +52,8 @@ fn from_env(variable: &str) -> Option<Result<PathBuf, String>> {
     Some(path.canonicalize().map_err(|e| format!("{variable}={}: {e}", path.display())))
 }
 
-/// Runs `cargo build` with extra `arguments` and copies the binary to the directory `name`.
+/// Runs `cargo build` with extra `arguments` and copies the binary to `products/<name>` in the
+/// build directory.
 fn cargo_build(arguments: &[&str], name: &str) -> Result<PathBuf, String> {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let output = Command::new(cargo)
@@ -77,7 +78,7 @@ fn cargo_build(arguments: &[&str], name: &str) -> Result<PathBuf, String> {
     stash_binary(&built, name)
 }
 
-/// Copies a binary to the directory `name` so that the next build does not overwrite it.
+/// Copies a binary to `products/<name>` next to it, so that the next build does not overwrite it.
 pub fn stash_binary(built: &Path, name: &str) -> Result<PathBuf, String> {
     let dir = built.with_file_name("products").join(name);
     let target = dir.join("consul");

@@ -70,7 +70,7 @@ impl Reply {
             } else if let Some(rest) = line.strip_prefix("; CLIENT-SUBNET: ") {
                 reply.edns += &format!(" subnet: {rest}");
             } else if let Some(rest) = line.strip_prefix(";; MSG SIZE  rcvd: ") {
-                reply.size = rest.trim().parse().map_err(|_| format!("dig printed {line}"))?;
+                reply.size = rest.trim().parse().map_err(|_| format!("invalid message size in dig output: {line}"))?;
             } else if let Some(name) = line.strip_prefix(";; ") {
                 section = name.strip_suffix(" SECTION:");
             } else if let Some(section) = section
@@ -82,7 +82,7 @@ impl Reply {
         for section in [&mut reply.answer, &mut reply.authority, &mut reply.additional] {
             section.sort();
         }
-        if reply.status.is_empty() { Err("no answer".to_owned()) } else { Ok(reply) }
+        if reply.status.is_empty() { Err("no response".to_owned()) } else { Ok(reply) }
     }
 
     fn section(&mut self, name: &str) -> Result<&mut Vec<String>, String> {

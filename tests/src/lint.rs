@@ -1,5 +1,5 @@
-//! Linters for the project's JavaScript, Python, Go and shell files. Each is installed only when
-//! there is a file for it.
+//! Linters for the project's JavaScript, Python, Go and shell files. A linter is installed only if
+//! the project has a file in its language.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -42,7 +42,7 @@ pub fn check<'a>(files: impl Iterator<Item = (&'a str, &'a str)>) -> Result<usiz
     Ok(scripts.len())
 }
 
-/// The files to lint, sorted by language.
+/// Returns the files to lint, sorted by language.
 fn scripts<'a>(files: impl Iterator<Item = (&'a str, &'a str)>) -> Vec<(Language, &'a str)> {
     let files = files.filter(|(path, _)| !EXEMPT.lines().any(|exempt| exempt == *path));
     let mut scripts: Vec<_> =

@@ -21,8 +21,8 @@ pub fn check_service(
         .map_err(|error| format!("{service} of {peer}: {error}"))
 }
 
-/// Like [`check_service`], for a wildcard export: the importer must have all of the exporter's services and
-/// no others.
+/// Like [`check_service`], for a wildcard export: the importer must have exactly the exporter's
+/// services, except `consul`.
 pub fn check_all_services(exporter: &Agent, importer: &Agent, peer: &str) -> Result<(), String> {
     let exported = exporter.request_json("GET", "/v1/catalog/services", "")?;
     let mut exported = names(&exported);

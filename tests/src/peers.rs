@@ -8,7 +8,7 @@ use crate::agent::{Agent, AgentSpec};
 use crate::poll::{self, WAIT_TIMEOUT};
 use crate::scratch::Scratch;
 
-/// A single-server cluster and its name for its peer.
+/// A single-server cluster and the name under which it refers to its peer.
 #[derive(Debug)]
 pub struct Cluster {
     pub agent: Agent,
@@ -22,7 +22,7 @@ impl Cluster {
         let agent = Agent::start(scratch, AgentSpec::new(binary, node, &format!("dc-{node}")));
         let cluster = Self { agent: agent.unwrap_or_else(|error| panic!("{error}")), peer };
         // The leader initializes the CA right after the election, and peering tokens require it.
-        cluster.wait_for("/v1/connect/ca/roots", "there is a root", |roots| {
+        cluster.wait_for("/v1/connect/ca/roots", "an active CA root exists", |roots| {
             roots["Roots"][0]["Active"] == true
         });
         cluster
@@ -78,7 +78,7 @@ impl Cluster {
     /// Deletes the peering and waits until it is removed locally.
     pub fn delete_peering(&self) {
         self.request_json("DELETE", &format!("/v1/peering/{}", self.peer), "");
-        self.wait_for("/v1/peerings", "no peering is left", |rows| {
+        self.wait_for("/v1/peerings", "the peering is removed", |rows| {
             rows.as_array().is_none_or(Vec::is_empty)
         });
     }
@@ -89,8 +89,8 @@ impl Cluster {
         self.wait_synced(&timeout).unwrap_or_else(|error| panic!("{error}"));
     }
 
-    /// Runs `consul peering read -wait=synced`. Returns stderr as the error if it exits with code
-    /// 1.
+    /// Runs `consul peering read -wait=synced`. If the command fails with exit code 1, returns its
+    /// stderr as the error.
     pub fn wait_synced(&self, timeout: &str) -> Result<(), String> {
         let timeout = format!("-timeout={timeout}");
         let args = ["peering", "read", "-name", self.peer, "-wait=synced", &timeout];
@@ -110,7 +110,7 @@ impl Cluster {
         self.request_json("PUT", "/v1/agent/service/register", &body.to_string());
     }
 
-    /// Sets the TTL check of a registered service: `pass`, `warn` or `fail`.
+    /// Updates the TTL check of a registered service. `verb` is `pass`, `warn` or `fail`.
     pub fn set_check(&self, service: &str, verb: &str) {
         self.request_json("PUT", &format!("/v1/agent/check/{verb}/service:{service}-1"), "");
     }
@@ -122,7 +122,7 @@ impl Cluster {
 
     /// Waits until the imported service has one instance whose worst check is `status`.
     pub fn wait_for_imported(&self, service: &str, status: &str) {
-        let description = format!("{service} of {} is {status}", self.peer);
+        let description = format!("{service} imported from {} is {status}", self.peer);
         self.wait_for(&self.imported_path(service), &description, |rows| {
             let checks = rows[0]["Checks"].as_array().map(Vec::as_slice).unwrap_or_default();
             let statuses: Vec<&Value> = checks.iter().map(|check| &check["Status"]).collect();
@@ -135,7 +135,7 @@ impl Cluster {
 
     /// Waits until the imported service has no instances.
     pub fn wait_for_removed(&self, service: &str) {
-        let description = format!("{service} of {} is gone", self.peer);
+        let description = format!("{service} imported from {} is removed", self.peer);
         self.wait_for(&self.imported_path(service), &description, |rows| {
             rows.as_array().is_some_and(Vec::is_empty)
         });

@@ -11,13 +11,13 @@ use crate::random::Random;
 /// take a port between allocation and use.
 const RANGE: Range<u16> = 12_000..31_000;
 
-/// Upper bounds to which `RANGE` may shrink while leaving enough ports.
+/// Values to which the end of `RANGE` may be lowered while still leaving enough ports.
 const USABLE_RANGE_ENDS: Range<u16> = 14_000..RANGE.end;
 
 /// Ports reserved for the data directories of earlier releases (`tests/data/released`).
 pub const RELEASE_DATA_PORTS: Range<u16> = 23_100..23_300;
 
-/// Ports reserved because the sample Consul snapshot archives dial them.
+/// Ports reserved because the peerings in the sample Consul snapshot archives dial them.
 pub const ARCHIVE_PORTS: [u16; 2] = [30_405, 24_505];
 
 /// Ports that test agents advertise, without listening, to match the Consul recordings.

@@ -23,7 +23,7 @@ pub(crate) fn run(command: &mut Command) -> Result<(), String> {
     }
 }
 
-/// Returns `true` if `file` exists and is at least as new as `than`.
+/// Returns `true` if both files exist and `file` is at least as new as `than`.
 pub(crate) fn is_newer(file: &Path, than: &Path) -> bool {
     let modified = |path: &Path| path.metadata().and_then(|metadata| metadata.modified()).ok();
     modified(file).is_some_and(|file| modified(than).is_some_and(|than| file >= than))

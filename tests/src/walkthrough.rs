@@ -1,8 +1,8 @@
-//! Executes docs/start/walkthrough.md: runs its commands as written and checks that they print what
-//! it shows.
+//! Executes docs/start/walkthrough.md: runs its commands as written and checks that they print the
+//! documented output.
 //!
 //! `page` parses the document, `names` randomizes names and ports, `shell` runs a command,
-//! `expectation` and `shown` check its output, and `run` drives the whole run.
+//! `expectation` and `output_pattern` check its output, and `run` executes the steps in order.
 
 mod expectation;
 mod json_path;

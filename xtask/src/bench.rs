@@ -26,5 +26,5 @@ fn start(subcommand: &[&str], args: &[String]) -> Result<(), String> {
         .args(args)
         .status()
         .map_err(|e| format!("cannot start cargo: {e}"))?;
-    if status.success() { Ok(()) } else { Err(format!("bench ended with {status}")) }
+    if status.success() { Ok(()) } else { Err(format!("bench failed ({status})")) }
 }

@@ -35,7 +35,7 @@ fn run_walkthrough(settings: &Settings) -> Result<(), String> {
     println!("docs/start/walkthrough.md with seed {}", settings.seed);
     let outcome = walkthrough::run(settings, &mut std::io::stdout().lock());
     let outcome = outcome.map_err(|stop| format!("\nThe walkthrough {stop}"))?;
-    println!("\nThe walkthrough's {} commands did what the page says.", outcome.commands);
+    println!("\nAll {} commands of the walkthrough behaved as documented.", outcome.commands);
     Ok(())
 }
 
@@ -65,7 +65,7 @@ pub(crate) fn current_program() -> Result<PathBuf, String> {
     let running = PathBuf::from(format!("/proc/{}/exe", std::process::id()));
     match running.exists() {
         true => Ok(running),
-        false => std::env::current_exe().map_err(|e| format!("cannot find this program: {e}")),
+        false => std::env::current_exe().map_err(|e| format!("cannot locate the xtask executable: {e}")),
     }
 }
 

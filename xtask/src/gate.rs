@@ -20,7 +20,7 @@ const USAGE: &str = "cargo xtask test [--quick]";
 
 const CLIPPY: [&str; 6] = ["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"];
 
-/// Runs the cheapest steps first, to fail fast.
+/// Runs the CI checks, cheapest first, to fail fast.
 pub(crate) fn test(args: &[String]) -> Result<(), String> {
     let quick = match arguments::read(args, &["--quick"], USAGE)?.as_slice() {
         [] => false,
@@ -73,13 +73,14 @@ fn is_available<T>(prepared: Result<T, String>) -> Result<bool, String> {
         Ok(_) => Ok(true),
         Err(missing) if std::env::var_os("CI").is_some_and(|value| value == "true") => Err(missing),
         Err(missing) => {
-            println!("{missing}\nEverything else is tested without it.");
+            println!("{missing}\nSkipping the tests that need it.");
             Ok(false)
         }
     }
 }
 
-/// Prints the log of each failed job, and what the others skipped on this machine.
+/// Prints the log of each failed job, and the reasons for tests that were skipped on this machine.
+/// Fails if any job failed.
 fn report(outcomes: &[Outcome]) -> Result<(), String> {
     let lines = outcomes.iter().flat_map(|outcome| outcome.log.lines());
     let skipped: BTreeSet<_> =

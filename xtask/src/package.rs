@@ -38,7 +38,7 @@ pub(crate) fn run(args: &[String]) -> Result<(), String> {
     let release = Release::of(&bytes).map_err(|e| format!("{} is {e}", binary.display()))?;
     let mut contents = Contents::read(&root())?;
     let manual = manual(&binary)?;
-    let packed = tarball::gzip(&manual).map_err(|e| format!("cannot pack the manual: {e}"))?;
+    let packed = tarball::gzip(&manual).map_err(|e| format!("cannot compress the manual page: {e}"))?;
     contents.installed.push(Member::new("usr/share/man/man1/consul.1.gz", 0o644, packed));
     contents.unpacked.push(Member::new("consul.1", 0o644, manual));
     let notices = notices::collect(release.executable.machine)?;
@@ -63,7 +63,7 @@ fn binary_argument(args: &[String]) -> Result<Option<PathBuf>, String> {
     }
 }
 
-/// The manual page, which the binary itself prints.
+/// Returns the manual page, which the binary itself prints.
 fn manual(binary: &Path) -> Result<Vec<u8>, String> {
     let path = binary.canonicalize().map_err(|e| format!("{}: {e}", binary.display()))?;
     let output = Command::new(path).arg("-manual").output();
@@ -76,7 +76,7 @@ fn manual(binary: &Path) -> Result<Vec<u8>, String> {
     if output.status.success() && output.stdout.starts_with(b".TH") {
         Ok(output.stdout)
     } else {
-        Err(format!("{} prints no manual page for -manual", binary.display()))
+        Err(format!("{} -manual did not print a manual page", binary.display()))
     }
 }
 

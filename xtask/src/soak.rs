@@ -56,9 +56,10 @@ pub(crate) fn run(args: &[String]) -> Result<(), String> {
     report.verdict()
 }
 
-/// The first Ctrl-C ends the run and leaves time for its report; the second ends this program.
+/// Installs a Ctrl-C handler. The first signal stops the run so that its report is printed; the
+/// second exits immediately.
 fn stop_at_interrupt() -> Result<StopSignal, String> {
-    let failed = |e| format!("cannot catch Ctrl-C: {e}");
+    let failed = |e| format!("cannot install the Ctrl-C handler: {e}");
     let interrupted = Arc::new(AtomicBool::new(false));
     // Order matters: the first signal must not find the flag set.
     signal_hook::flag::register_conditional_shutdown(SIGINT, 130, Arc::clone(&interrupted))

@@ -1,4 +1,4 @@
-//! One step of a gate: a heading, its output as it comes, and its duration.
+//! Runs one step of a gate, printing a heading, its live output and its duration.
 
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -27,7 +27,7 @@ pub(crate) fn duration(elapsed: Duration) -> String {
     }
 }
 
-/// `cargo` with `args`, to be run in the project's root.
+/// Builds a `cargo` command with `args` that runs in the workspace root.
 pub(crate) fn cargo_command(args: &[&str]) -> Command {
     let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     cargo.args(args).current_dir(root());

@@ -30,7 +30,7 @@ use std::fmt;
 /// A violation of a rule.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Finding {
-    /// Path below the root, with `:line` where there is one.
+    /// Path relative to the workspace root, followed by `:line` if known.
     place: String,
     /// The problem and its fix.
     text: String,

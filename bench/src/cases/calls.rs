@@ -1,5 +1,5 @@
-//! Calls through a pair of sidecars: 64 callers with small responses, then one with large
-//! responses.
+//! Requests through a pair of sidecars: first 64 clients with small responses, then one client with
+//! large responses.
 
 use super::{Measurements, cpu_per_response, milliseconds};
 use crate::harness::{Harness, Target};

@@ -30,7 +30,7 @@ impl ExpectedBody {
     }
 }
 
-/// Returns the CPU time of a write and its follow-up work, in microseconds.
+/// Returns the median CPU time of a write and its follow-up work, in microseconds.
 pub(super) async fn write_cost(
     server: &Server,
     change: impl Fn(usize) -> Vec<u8>,
@@ -46,8 +46,8 @@ pub(super) async fn write_cost(
     Ok(median(&costs))
 }
 
-/// Returns the CPU time of a query, in microseconds. A unique `change` precedes each query to
-/// invalidate any cached result that depends on it.
+/// Returns the median CPU time of a query, in microseconds. Each query is preceded by a unique
+/// write, which invalidates any cached result.
 pub(super) async fn query_cost(
     server: &Server,
     (path, expected): (&str, ExpectedBody),

@@ -1,5 +1,5 @@
-//! Cost of config entry operations at scale. Each unit of `--size` adds 100 services with an
-//! intention, 50 exported names and 50 sources for one popular service.
+//! Cost of config entry operations at scale. Each unit of `--size` adds 100 services with one
+//! intention each, 50 exported service names, and 50 intention sources for one popular service.
 
 use futures_util::future::try_join_all;
 use serde_json::{Value, json};
@@ -82,8 +82,8 @@ async fn populate(server: &Server, size: usize) -> Result<(), String> {
     Ok(())
 }
 
-/// Builds an intentions entry. It denies its callers, so that a match is distinguishable from the
-/// default allow.
+/// Builds a `service-intentions` entry. It denies its sources, so that a match is distinguishable
+/// from the default allow.
 fn intentions(destination: &str, size: usize) -> Value {
     let callers = if destination == POPULAR { size * SOURCES } else { 1 };
     let source = |number| json!({ "Name": caller(destination, number), "Action": "deny" });
@@ -91,7 +91,7 @@ fn intentions(destination: &str, size: usize) -> Value {
     json!({ "Kind": "service-intentions", "Name": destination, "Sources": sources })
 }
 
-/// Returns a caller name unique to `destination`, since Consul looks up intentions by source.
+/// Returns a source name unique to `destination`, since Consul looks up intentions by source.
 fn caller(destination: &str, number: usize) -> String {
     format!("{destination}-caller-{number}")
 }

@@ -57,7 +57,7 @@ async fn create_locked_sessions(
             connection.exchange_with_timeout(&request("PUT", "/v1/session/create", &body)).await?;
         reply.succeeded()?;
         let text = String::from_utf8_lossy(reply.body);
-        let id = text.split('"').nth(3).ok_or("a session without an ID")?;
+        let id = text.split('"').nth(3).ok_or("the response contains no session ID")?;
         let path = format!("/v1/kv/held/{number}?acquire={id}");
         connection.exchange_with_timeout(&request("PUT", &path, "x")).await?.succeeded()?;
     }

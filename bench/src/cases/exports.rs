@@ -81,7 +81,8 @@ impl Pair {
                 .succeeded()?;
             self.wait_until_idle().await?;
             let mut after = self.cpu()?;
-            // A server that is waiting for its disk also looks idle.
+            // A server that is waiting for its disk also looks idle, so measure again if the change
+            // had not arrived yet.
             if !self.wait_for(&name, instances).await? {
                 self.wait_until_idle().await?;
                 after = self.cpu()?;

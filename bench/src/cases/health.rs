@@ -1,6 +1,6 @@
-//! 64 clients read the health of a service with 20 instances, first uncompressed and then with gzip
-//! like Go clients. The first response and every 256th are parsed; the rest are checked by length
-//! and index.
+//! 64 clients read the health of a service with 20 instances, first uncompressed and then with
+//! gzip, as Go clients do. The first response and every 256th are parsed; the rest are checked by
+//! length and index.
 
 use std::io::{Read, Write};
 

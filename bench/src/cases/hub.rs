@@ -1,5 +1,5 @@
-//! Cost of adding an instance on a cluster that exports 2,000 five-instance services to several
-//! peers: one per unit of `--size`, up to 50.
+//! Cost of adding an instance on a cluster that exports 2,000 services of five instances each to
+//! several peers. There is one peer per unit of `--size`, up to 50.
 
 use std::time::Instant;
 
@@ -96,7 +96,7 @@ async fn blocked_reader(peer: &Server, instances: usize) -> Result<Connection, S
     Ok(reader)
 }
 
-/// Keeps blocking until a response has `instances` instances.
+/// Repeats the blocking query until a response has `instances` instances.
 async fn wait_for_instances(mut reader: Connection, instances: usize) -> Result<(), String> {
     loop {
         let reply = reader.receive().await?;

@@ -59,7 +59,7 @@ async fn check_writes(
     expect_rows("the list of keys", &response.json, keys as usize)?;
     if response.index < before + writes {
         let index = response.index;
-        return Err(format!("index {index} after {writes} writes that began at {before}"));
+        return Err(format!("index is only {index} after {writes} writes starting at index {before}"));
     }
     for put in puts {
         let (path, value) = put.last();

@@ -1,5 +1,5 @@
-//! Lock handover between two sessions: the time from one's release to the waiting session's
-//! acquisition.
+//! Lock handover between two sessions: the time from the holder's release until the waiting session
+//! acquires the lock.
 
 use std::time::{Duration, Instant};
 
@@ -12,7 +12,7 @@ use crate::load::{Connection, request};
 
 /// Number of handovers. The median is reported.
 const HANDOVERS: usize = 21;
-/// Delay that lets the next holder's query block.
+/// Delay that gives the waiting session's query time to start blocking.
 const BLOCK_DELAY: Duration = Duration::from_millis(20);
 const KEY: &str = "/v1/kv/bench/lock";
 
@@ -24,7 +24,7 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
     let mut ids = Vec::new();
     for _ in 0..2 {
         let response = server.request_with_retry("PUT", "/v1/session/create", "").await?;
-        ids.push(response.json["ID"].as_str().ok_or("a session without an ID")?.to_owned());
+        ids.push(response.json["ID"].as_str().ok_or("the response contains no session ID")?.to_owned());
     }
     let port = server.ports.http;
     let (mut holder, mut next) = (Connection::open(port).await?, Connection::open(port).await?);
@@ -46,7 +46,7 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
     Ok(vec![("hand_over", median(&durations) / 1e3)])
 }
 
-/// Baseline: two bare writes, with a reader in between that the first one wakes.
+/// Measures the baseline: one write wakes a blocked reader, which then sends a second write.
 async fn limit(harness: &Harness, target: &Target) -> Result<Measurements, String> {
     let server = harness.start(target).await?;
     let port = server.ports.http;

@@ -1,5 +1,4 @@
-//! One client writes small values sequentially, like a script, so that no batching can amortize a
-//! write.
+//! One client writes small values sequentially, so that writes cannot be batched.
 
 use super::kv::{Put, VALUE_BYTES};
 use super::{Measurements, measure_load};

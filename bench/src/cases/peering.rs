@@ -57,8 +57,8 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
     ])
 }
 
-/// Baseline for one change: a write is relayed from one server to another, where a reader waits.
-/// Each server syncs it to disk first.
+/// Measures the baseline for one change: a write is relayed from one server to another, where a
+/// reader is blocked. Each server syncs the write to disk first.
 async fn limit(harness: &Harness, target: &Target) -> Result<Measurements, String> {
     let exporting = harness.start(target).await?;
     let importing = harness.start(target).await?;
@@ -132,9 +132,8 @@ pub(super) async fn export_everything_to(
     exporting.request_json("PUT", "/v1/config", &entry.to_string()).await.map(drop)
 }
 
-/// Returns the time from the export until the importer serves all instances. This includes the same
-/// reads for every binary: each service once in full, and the next missing one every few
-/// milliseconds.
+/// Returns the time from the export until the importer serves all instances. The time includes the
+/// same polling for every binary: each service is read every few milliseconds until it is complete.
 async fn measure_sync(
     exporting: &Server,
     importing: &Server,

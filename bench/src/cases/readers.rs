@@ -47,7 +47,7 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
     writer.exchange_with_timeout(&change).await?.succeeded()?;
     let mut responses: Vec<IndexedBody> = Vec::with_capacity(count);
     while let Some(finished) = readers.join_next().await {
-        responses.push(finished.map_err(|e| format!("a reader ended early: {e}"))??);
+        responses.push(finished.map_err(|e| format!("a reader task failed: {e}"))??);
     }
     let elapsed = start.elapsed();
     let used = server.cpu()?.saturating_sub(before);
@@ -90,7 +90,7 @@ fn check(responses: &[IndexedBody], index: u64) -> Result<(), String> {
         return Err(format!("a query blocking on index {index} returned index {first_index:?}"));
     }
     match responses.iter().find(|(index, body)| (index, body.len()) != (first_index, first.len())) {
-        Some((index, body)) => Err(format!("a reader got {} bytes at {index:?}", body.len())),
+        Some((index, body)) => Err(format!("responses differ: one reader received {} bytes at index {index:?}", body.len())),
         None => Ok(()),
     }
 }

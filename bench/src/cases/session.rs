@@ -49,7 +49,8 @@ impl Job for Client {
             return Ok(());
         }
         let text = String::from_utf8_lossy(reply.body);
-        // The baseline returns no session ID but serves the same number of requests.
+        // The baseline returns no session ID, so use a placeholder and send the same sequence of
+        // requests.
         let id = text.split('"').nth(3).unwrap_or("none").to_owned();
         self.request = request("PUT", &format!("/v1/session/destroy/{id}"), "");
         self.id = Some(id);

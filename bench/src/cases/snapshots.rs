@@ -31,7 +31,8 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
     };
     let services: Vec<String> =
         (0..instances / INSTANCES).map(|number| format!("web-{number}")).collect();
-    // Kept to the end: removing its files would stall the disk for the next server.
+    // Keep this server alive until the case ends, because removing its files would stall the disk
+    // for the next server.
     let catalog_server = harness.start_empty(target, FREQUENT_SNAPSHOTS).await?;
     let instances = register_all(&catalog_server, &services, INSTANCES).await?;
     let server = harness.start_empty(target, FREQUENT_SNAPSHOTS).await?;
@@ -56,7 +57,7 @@ async fn write_through_snapshots(harness: &Harness, server: &Server) -> Result<f
         puts = returned;
         max_latency = max_latency.max(load.latency(100));
         taken.extend(server.snapshots().difference(&before).cloned());
-        // The baseline takes no snapshots, so it writes for a comparable time.
+        // The baseline takes no snapshots, so it stops after a fixed number of rounds instead.
         if harness.is_smoke_test()
             || taken.len() >= SNAPSHOTS
             || server.is_limit() && round == SNAPSHOTS

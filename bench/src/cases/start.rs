@@ -8,7 +8,7 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
     if !server.is_limit() {
         let response = server.request_json("GET", "/v1/kv/first?raw", "").await?;
         if response.length != "first".len() {
-            return Err(server.with_log("does not return the first write"));
+            return Err(server.with_log("did not return the value of the first write"));
         }
     }
     Ok(vec![("first_write", milliseconds(elapsed))])

@@ -55,7 +55,7 @@ async fn read(harness: &Harness, server: &Server, queries: Vec<Vec<u8>>) -> Resu
     let response = server.request_json("GET", PATH, "").await?;
     expect_rows(PATH, &response.json, INSTANCES)?;
     if response.length != length {
-        return Err(format!("a token sees {length} bytes instead of {}", response.length));
+        return Err(format!("a request with a token returned {length} bytes, expected {}", response.length));
     }
     server.wait_until_idle().await?;
     let client_queries =
@@ -146,7 +146,7 @@ impl Job for Reader {
         reply.succeeded()?;
         match reply.body.len() == self.length {
             true => Ok(()),
-            false => Err(format!("{} bytes instead of {}", reply.body.len(), self.length)),
+            false => Err(format!("received {} bytes, expected {}", reply.body.len(), self.length)),
         }
     }
 }

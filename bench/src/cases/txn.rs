@@ -38,7 +38,7 @@ impl Writer {
             json!({"KV": {"Verb": "set", "Key": key, "Value": value, "Flags": 0}})
         };
         let body = Value::from((0..OPERATIONS).map(operation).collect::<Vec<_>>()).to_string();
-        // A JSON number cannot have a leading zero.
+        // Prefix the counter with 1, because a JSON number cannot have a leading zero.
         let body = body.replace("\"Flags\":0", &format!("\"Flags\":1{COUNTER_PLACEHOLDER}"));
         Self { template: Template::new("PUT", "/v1/txn", &body), written: 0 }
     }

@@ -20,7 +20,7 @@ use super::relay::{RELAY_PATH, Relay};
 const MAX_RESPONSE_BYTES: usize = 1 << 20;
 static FILL: [u8; MAX_RESPONSE_BYTES] = [b'x'; MAX_RESPONSE_BYTES];
 
-/// Serves connections until `accept` fails.
+/// Serves connections until accepting one fails.
 pub(super) async fn accept(listener: TcpListener, log: Arc<Log>) -> io::Result<()> {
     // Wake-up counter. A blocked request completes when it increases.
     let wakeups = Arc::new(watch::Sender::new(0_usize));

@@ -72,6 +72,6 @@ impl Connection {
     /// Like [`Self::exchange`], with a timeout.
     pub async fn exchange_with_timeout(&mut self, request: &[u8]) -> Result<Reply<'_>, String> {
         let response = tokio::time::timeout(WAIT_TIMEOUT, self.exchange(request)).await;
-        response.map_err(|_| format!("no response within {WAIT_TIMEOUT:?}"))?
+        response.map_err(|_| format!("request timed out after {WAIT_TIMEOUT:?}"))?
     }
 }

@@ -50,7 +50,7 @@ impl DnsQuery {
     /// Checks the response header only: matching ID, no error, not truncated and the expected
     /// record count.
     pub fn check_response(&self, response: &[u8]) -> Result<(), String> {
-        let header: &[u8; 12] = response.first_chunk().ok_or("a packet without a header")?;
+        let header: &[u8; 12] = response.first_chunk().ok_or("the response is shorter than a DNS header")?;
         let [flags, status] = [header[2], header[3] & 0x0f];
         let answers = u16::from_be_bytes([header[6], header[7]]);
         if header[..2] != self.packet[..2] || flags & 0x80 == 0 {

@@ -32,7 +32,7 @@ pub async fn drive_dns(
     }
     let mut load = LoadStats::default();
     while let Some(finished) = tasks.join_next().await {
-        load.merge(&finished.map_err(|e| format!("a client ended early: {e}"))??);
+        load.merge(&finished.map_err(|e| format!("a client task failed: {e}"))??);
     }
     load.elapsed = start.elapsed();
     Ok(load)
@@ -85,6 +85,6 @@ async fn repeat(
 async fn exchange(socket: &UdpSocket, packet: &[u8], buffer: &mut [u8]) -> Result<usize, String> {
     socket.send(packet).await.map_err(|e| format!("cannot send a query: {e}"))?;
     let received = tokio::time::timeout(WAIT_TIMEOUT, socket.recv(buffer)).await;
-    let received = received.map_err(|_| format!("no DNS response within {WAIT_TIMEOUT:?}"))?;
+    let received = received.map_err(|_| format!("DNS query timed out after {WAIT_TIMEOUT:?}"))?;
     received.map_err(|e| format!("cannot read a response: {e}"))
 }

@@ -25,7 +25,8 @@ impl Stacks {
     }
 
     fn count(&mut self, mut stack: Vec<String>) {
-        // A thread line without frames is a sample that could not be unwound.
+        // Split off the thread line and reverse the frames. There are none if the sample could not
+        // be unwound.
         if let Some(frames) = stack.get_mut(1..) {
             frames.reverse();
             *self.0.entry(stack).or_default() += 1;

@@ -35,7 +35,7 @@ pub fn run(data: &[u8]) {
     let argv: Vec<&str> = text.split('\n').collect();
     match config::parse_args(&argv) {
         Ok(args) => {
-            let reparsed = config::parse_args(&argv).expect("the arguments parsed before");
+            let reparsed = config::parse_args(&argv).expect("arguments that parsed once parse again");
             assert_eq!(
                 (args.dev, args.help, &args.sources),
                 (reparsed.dev, reparsed.help, &reparsed.sources)
@@ -44,7 +44,8 @@ pub fn run(data: &[u8]) {
                 assert!(error.source_name.starts_with("flags-"), "{error}");
             }
         }
-        // Like Go, errors echo arguments verbatim, including line breaks.
+        // As in Go, errors echo arguments verbatim, including line breaks, so only their length is
+        // checked.
         Err(error) => invariant::assert_bounded("an error", error.to_string().len(), data),
     }
 }

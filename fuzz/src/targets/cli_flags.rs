@@ -1,4 +1,5 @@
-//! Fuzzes the flag parser of all other commands (`cli::goflag`), with one argument per input line.
+//! Fuzzes the flag parser of all commands except `consul agent` (`cli::goflag`), with one argument
+//! per input line.
 
 use std::collections::BTreeMap;
 
@@ -86,7 +87,8 @@ pub fn run(data: &[u8]) {
                 (values, rest)
             );
         }
-        // Like Go, errors echo arguments verbatim, including line breaks.
+        // As in Go, errors echo arguments verbatim, including line breaks, so only their length is
+        // checked.
         Err(error) => invariant::assert_bounded("an error", error.to_string().len(), data),
     }
 }

@@ -64,8 +64,8 @@ pub const DICTIONARY: &[&str] = &[
     "Node==a",
 ];
 
-/// Paths that are skipped because they would stop the agent, or make it dial, run or read something
-/// named in the request.
+/// Paths that are skipped because they would stop the agent, or make it connect to an address, run
+/// a command or read a file named in the request.
 const EXCLUDED_PATHS: &[&str] = &[
     "/v1/agent/leave",
     "/v1/agent/join/",
@@ -155,7 +155,7 @@ impl Cluster {
                 Request::put("/v1/kv/ready").body(Full::default()).expect("valid request");
             cluster.send(request).0 == StatusCode::OK
         };
-        assert!((0..1_000_000).any(|_| ready(&mut cluster)), "the agent was never elected");
+        assert!((0..1_000_000).any(|_| ready(&mut cluster)), "the agent never became leader");
         cluster
     }
 

@@ -22,7 +22,7 @@ pub const DICTIONARY: &[&str] = super::grpc_message::DICTIONARY;
 /// Maximum number of bytes that a link may buffer for its peer.
 const MAX_BACKLOG_BYTES: usize = 256 << 20;
 
-/// Event bytes below this value introduce a frame.
+/// Exclusive upper bound of the event bytes that introduce a frame.
 pub const FRAME_TAG_END: u8 = 200;
 
 /// Checks that no frame is sent after the stream ends, buffering is bounded, imports leave local
@@ -68,7 +68,7 @@ impl Driver {
     fn new(role: Role) -> Self {
         let mut store = store::store();
         let begin = Command::ImportBegin { id: store::ACCEPTOR_PEERING_ID.into(), peer_id: None };
-        let Reply::Index(epoch) = store::apply(&mut store, begin) else { panic!("no epoch") };
+        let Reply::Index(epoch) = store::apply(&mut store, begin) else { panic!("expected `ImportBegin` to return an epoch") };
         let options =
             LinkOptions { role, peer_name: store::PEER_NAME.into(), partition: "default".into() };
         let local_rows = store::local_rows(&store);

@@ -28,7 +28,8 @@ const CHECKSUM_OFFSET: usize = 24;
 const CHECKSUM_LEN: usize = 4;
 
 /// Checks that decoded records round-trip. A snapshot file is also tried with its length and
-/// checksum fixed up, since mutations would not get past them.
+/// checksum corrected, because mutated input would otherwise fail those checks before reaching the
+/// decoder.
 ///
 /// # Panics
 /// Panics if an invariant is violated.

@@ -1,5 +1,6 @@
-//! Fuzzes Consul snapshot archives (`state::Archive`). The input is tried both as an archive and as
-//! its records, which checksums would otherwise shield from mutation.
+//! Fuzzes Consul snapshot archives (`state::Archive`). The input is tried both as a whole archive
+//! and as the records inside one, because mutated records would otherwise fail the archive's
+//! checksums.
 
 use state::{Archive, Restored, Store};
 

@@ -120,8 +120,8 @@ impl Report {
         findings
     }
 
-    /// Compares a server's final memory usage with that after five minutes, or at the midpoint of a
-    /// run shorter than ten.
+    /// Compares a server's final memory usage with its usage after five minutes. A run shorter than
+    /// ten minutes is compared with its midpoint, and the limit is not enforced.
     fn growth(&self, side: usize) -> Finding {
         let name = SIDES[side];
         let Some(last) = self.minutes.last() else {

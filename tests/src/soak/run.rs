@@ -44,8 +44,8 @@ pub fn run(settings: &Settings, out: &mut dyn Write) -> Result<Report, String> {
     let workers = pool.finish()?;
     let before = sampled?;
     if let Some(last) = report.minutes.last_mut() {
-        // Recount after the workers stop to include operations that finished late. On a slow
-        // machine that may be all of them.
+        // Recount after the workers have stopped, to include operations that finished after the
+        // last sample. On a slow machine, that may be every operation.
         last.counts = tally.counts().since(before);
     }
     report.errors = tally.errors();

@@ -52,8 +52,8 @@ impl Sample {
         })
     }
 
-    /// Aggregates samples: the median for memory, the maximum for counts and the latest value for
-    /// disk usage.
+    /// Aggregates samples: the median for memory, the maximum for resource counts and proof age,
+    /// the sum of inactive samples, and the latest value for disk usage.
     pub(super) fn aggregate(samples: &[Self]) -> Self {
         let last = samples.last().copied().unwrap_or_default();
         let max = |metric: fn(&Self) -> u64| samples.iter().map(metric).max().unwrap_or_default();

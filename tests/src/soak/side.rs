@@ -51,7 +51,7 @@ pub(super) fn start(scratch: &Scratch, settings: &Settings) -> Result<[(Agent, S
         let (http, grpc_tls, dns) = (plan.http, plan.grpc_tls, ports::free_port());
         plan.dns = Some(dns);
         let agent = Agent::start(scratch, plan)?;
-        agent.await_json("/v1/connect/ca/roots", WAIT_TIMEOUT, "there is a root", |roots| {
+        agent.await_json("/v1/connect/ca/roots", WAIT_TIMEOUT, "an active CA root exists", |roots| {
             roots["Roots"][0]["Active"] == true
         })?;
         started.push((agent, Side { node, peer, second_peer, http, dns, grpc_tls }));

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 
-/// Maximum number of distinct error messages retained. Others only add to the total.
+/// Maximum number of distinct error messages retained. Further messages only increase the total
+/// error count.
 const MAX_DISTINCT_ERRORS: usize = 20;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

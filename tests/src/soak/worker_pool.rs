@@ -47,8 +47,8 @@ impl WorkerPool {
                 workers.push(Box::new(BadClient::new(side, random.bits())));
             }
         }
-        // The workers get their own stop signal because the run continues after them to inspect the
-        // result.
+        // The workers have a separate stop signal because the run continues with its final checks
+        // after they stop.
         let stop = StopSignal::default();
         let start = |worker: Worker| {
             let (stop, tally) = (stop.clone(), Arc::clone(tally));

@@ -53,7 +53,7 @@ impl Record {
     }
 }
 
-/// Write history of one writer's names.
+/// Write history of the names that one writer modifies.
 #[derive(Debug, Clone, Default)]
 pub struct Ledger(BTreeMap<(Table, String), Record>);
 
@@ -83,9 +83,9 @@ impl Ledger {
         records.find(|(_, record)| !record.in_flight.is_empty()).map(|((_, name), _)| name.as_str())
     }
 
-    /// Accepts `view` as definitive, since an unacknowledged write is either in the log by now or
-    /// never will be. Not valid for services, which anti-entropy reconciles between agent and
-    /// catalog later.
+    /// Resolves the unacknowledged writes to the values in `view`: by now, each is either in the
+    /// log or never will be. Must not be used for agent services, which anti-entropy may still sync
+    /// to the catalog.
     pub(super) fn resolve_in_flight(&mut self, view: &View) {
         for ((_, name), record) in self.0.iter_mut().filter(|((table, _), _)| *table == view.table)
         {

@@ -7,7 +7,8 @@ use crate::mirror;
 use crate::peers::exports;
 use crate::poll::{self, WAIT_TIMEOUT};
 
-/// Node and peer names of the servers. The first is the main exporter.
+/// Names of the two servers, each used as both node name and peer name. The first server is the
+/// main exporter.
 pub(super) const NAMES: [&str; 2] = ["alpha", "beta"];
 
 /// Both servers, in the order of [`NAMES`].
@@ -22,7 +23,7 @@ impl Pair<'_> {
         self.delete(acceptor)?;
         self.delete(dialer)?;
         for agent in self.0 {
-            agent.await_json("/v1/peerings", WAIT_TIMEOUT, "no peering is left", |rows| {
+            agent.await_json("/v1/peerings", WAIT_TIMEOUT, "the peering is removed", |rows| {
                 rows.as_array().is_none_or(Vec::is_empty)
             })?;
         }
@@ -58,7 +59,7 @@ impl Pair<'_> {
     pub(super) fn wait_for_no_imports(&self) -> Result<(), String> {
         poll::until(WAIT_TIMEOUT, || match self.imported(1)? {
             0 => Ok(()),
-            count => Err(format!("{count} services are imported, none is exported")),
+            count => Err(format!("{count} services are still imported although none is exported")),
         })
     }
 
@@ -67,11 +68,12 @@ impl Pair<'_> {
         let has_received = |row: &Value| !row["StreamStatus"]["LastReceive"].is_null();
         let path = peering_path(side);
         self.0[side]
-            .await_json(&path, WAIT_TIMEOUT, "a resource of the peer", has_received)
+            .await_json(&path, WAIT_TIMEOUT, "the first resource from the peer", has_received)
             .map(drop)
     }
 
-    /// Returns `true` if `side` has received a proof since starting that its imports are complete.
+    /// Returns `true` if, since it started, `side` has received a proof that its imports are
+    /// complete.
     pub(super) fn is_verified(&self, side: usize) -> Result<bool, String> {
         let response = self.0[side].request("GET", &peering_path(side), "")?;
         Ok(response.header("X-Consul-Peer-Freshness") == Some("verified"))

@@ -21,12 +21,13 @@ use crate::scratch::{Scratch, dir_size};
 pub const SERVICES: u64 = 200;
 /// Number of writers on the exporter and on the importer.
 const WRITERS: [u64; 2] = [8, 2];
-/// The importer exports one service for every this many of the exporter's.
+/// Ratio of the number of services that the main exporter exports to the number that the other
+/// server exports.
 const EXPORT_RATIO: u64 = 10;
 /// Number of rounds between progress lines.
 const PROGRESS_INTERVAL: u32 = 10;
-/// Number of acknowledged writes after which a round kills even if the import has not reached its
-/// target.
+/// Number of acknowledged writes after which a round kills its servers even if the import has not
+/// reached its target.
 const MAX_WRITES_BEFORE_KILL: u64 = 2_000;
 
 /// State of the two servers between rounds. Killed servers are not running.
@@ -49,7 +50,8 @@ pub struct PeeredStorm {
 enum SyncTrigger {
     /// The first stream after a server restarts.
     Restart,
-    /// The exports are cleared and restored, either immediately or once the imports are gone.
+    /// The exports are cleared and then restored, either immediately or after the imports have been
+    /// removed.
     Rewrite { immediately: bool },
     /// The peering is deleted on both sides and re-established.
     Repeer,
@@ -61,13 +63,13 @@ enum SyncTrigger {
 #[derive(Debug, Clone, Copy)]
 struct RoundPlan {
     trigger: SyncTrigger,
-    /// Waits for convergence before triggering the sync.
+    /// `true` if the round waits for convergence before triggering the sync.
     converge_first: bool,
     /// Server to kill: 0 for the exporter, 1 for the importer, 2 for both.
     victims: usize,
-    /// Number of acknowledged writes after which to kill.
+    /// Number of acknowledged writes that triggers the kill.
     acknowledged: u64,
-    /// Number of imported services at which to kill earlier.
+    /// Number of imported services that triggers the kill, if it is reached first.
     imported: Option<u64>,
 }
 
@@ -288,7 +290,7 @@ impl PeeredStorm {
     fn write_and_kill(&mut self, round_plan: RoundPlan, started: [bool; 2]) -> Result<(), String> {
         let (ack_tx, ack_rx) = sync_channel(WRITERS.iter().sum::<u64>() as usize);
         let threads = self.sides.each_mut().map(|side| side.spawn_writers(&ack_tx));
-        // Leave only the writers' senders, so that the channel closes when they exit.
+        // Drop this sender so that the channel closes when the last writer exits.
         drop(ack_tx);
         let waited =
             wait_for_kill_point(round_plan.acknowledged, &ack_rx, || match round_plan.imported {

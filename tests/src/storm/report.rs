@@ -11,8 +11,8 @@ use super::write::Kind;
 use super::writer::Writer;
 use crate::scratch::Scratch;
 
-/// Number of rounds from which a run must have covered a snapshot and, with peers, a kill during a
-/// full sync.
+/// Minimum run length, in rounds, at which a run is required to include a snapshot and, if peered,
+/// a kill during a full sync.
 const MIN_ROUNDS_FOR_COVERAGE: u32 = 50;
 /// Maximum number of losses printed per round.
 const MAX_PRINTED_LOSSES: usize = 50;

@@ -40,15 +40,15 @@ pub struct Storm {
 /// Condition that triggers a round's kill.
 #[derive(Debug, Clone, Copy)]
 struct KillPoint {
-    /// Number of acknowledged writes after which to kill.
+    /// Number of acknowledged writes that triggers the kill.
     acknowledged: u64,
-    /// Kills earlier if a snapshot is being written.
+    /// `true` if the agent is killed earlier when it is found writing a snapshot.
     at_snapshot: bool,
 }
 
 impl KillPoint {
     fn draw(random: &mut Random) -> Self {
-        // Some kills come right after startup.
+        // One round in eight kills the agent right after startup.
         let max_writes = if random.below(8) == 0 { 8 } else { 400 };
         Self { acknowledged: 1 + random.below(max_writes), at_snapshot: random.below(2) == 0 }
     }
@@ -131,7 +131,7 @@ impl Storm {
         let kill_point = KillPoint::draw(&mut self.random);
         let (ack_tx, ack_rx) = sync_channel(WRITERS as usize);
         let threads = self.side.spawn_writers(&ack_tx);
-        // Leave only the writers' senders, so that the channel closes when they exit.
+        // Drop this sender so that the channel closes when the last writer exits.
         drop(ack_tx);
         let waited = wait_for_kill_point(kill_point.acknowledged, &ack_rx, || {
             Ok(kill_point.at_snapshot && self.side.snapshots().unfinished)

@@ -22,7 +22,7 @@ const INSTANCES: u64 = 5;
 pub(super) struct Writer {
     number: u64,
     random: Random,
-    /// Number of exported services it maintains.
+    /// Number of exported services that this writer maintains.
     shared: u64,
     /// Sequence number of the latest write.
     last_write: u64,
@@ -61,7 +61,7 @@ impl Writer {
         }
     }
 
-    /// Registers every instance of its exported services.
+    /// Registers every instance of this writer's exported services.
     pub(super) fn register_all_exported(&mut self, port: u16) -> Result<(), String> {
         for number in 0..self.shared * INSTANCES {
             self.last_write += 1;
@@ -74,7 +74,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Returns the names of its exported services.
+    /// Returns the names of this writer's exported services.
     pub(super) fn shared_services(&self) -> impl Iterator<Item = String> {
         (0..self.shared).map(|service| self.service(service))
     }
@@ -102,7 +102,8 @@ impl Writer {
     fn next_write(&mut self) -> Write {
         self.last_write += 1;
         let last_write = self.last_write;
-        // Rewrite these first, so that no name stays uncertain for more than a round.
+        // Re-register services with an unacknowledged write first, so that no service's state stays
+        // unknown for more than one round.
         if let Some(name) = self.ledger.uncertain(Table::Services).map(str::to_owned) {
             return Write::register(name, last_write);
         }

@@ -6,7 +6,7 @@
 //! | such a block ending in ` &` | a background process |
 //! | such a block of `export NAME=value` | environment for that terminal |
 //! | **`NAME`** above an `hcl` or `json` block | a file |
-//! | a `text` block below a command | its expected output; see `shown` |
+//! | a `text` block below a command | its expected output; see `output_pattern` |
 //! | `<!-- expect … -->` below a command | additional checks, for the demo only |
 //! | `<!-- drawn anew: … -->` | names and ports randomized in each run |
 //! | `<!-- not run -->` above a block | skipped by the demo |
@@ -166,7 +166,7 @@ fn command(terminal: String, text: String) -> Result<Action, String> {
     Ok(Action::Process { terminal, text: text.to_owned(), name: name.to_owned() })
 }
 
-/// The `export NAME=value` lines of a block.
+/// Parses the `export NAME=value` lines of a block.
 fn exports(block: &str) -> Result<Vec<(String, String)>, String> {
     let pairs = block.lines().filter_map(|line| line.strip_prefix("export "));
     pairs

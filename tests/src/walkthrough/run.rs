@@ -26,7 +26,7 @@ pub struct Settings {
     pub seed: u64,
     /// Additional environment variables for every command.
     pub env: Vec<(String, String)>,
-    /// Leaves all processes running after the last step.
+    /// `true` to leave all processes running after the last step.
     pub keep: bool,
 }
 
@@ -163,7 +163,7 @@ impl<'a> Runner<'a> {
         let within = expectation.within.unwrap_or_default();
         let verdict = poll::until(within, || {
             if let Some(reason) = self.exited_process() {
-                // Retrying cannot fix this.
+                // Retrying the command cannot help once a background process has exited.
                 return Ok(Err(reason));
             }
             last = self.shell.run(&text, &env)?;

@@ -34,7 +34,7 @@ use report::Report;
 use step::{Cluster, Request, Response};
 use table::KnownDifferences;
 
-/// peering/I-2, peering/I-29
+/// Covers peering/I-2 and peering/I-29.
 #[test]
 fn replay_matches_recording() {
     assert_matches_recording(NameSet::A);

@@ -29,9 +29,9 @@ const PORTS: [(&str, &str); 5] =
 /// A name set and its recording.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum NameSet {
-    /// `golden/1.22`.
+    /// The names recorded in `golden/1.22`.
     A,
-    /// `golden/1.22-names-b`.
+    /// The alternate names recorded in `golden/1.22-names-b`.
     B,
 }
 

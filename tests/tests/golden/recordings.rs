@@ -11,8 +11,8 @@ use crate::mask::Normalizer;
 use crate::names::NameSet;
 use crate::step::{Cluster, Request, Response, Step};
 
-/// Steps that legitimately differ: one has sorted tags in a cell, and one queries the tag `v1`,
-/// which is `blue` in set B.
+/// Steps that legitimately differ between the recordings. The first prints sorted tags within one
+/// table cell, and the second queries the tag `v1`, which is `blue` in set B.
 const DIFFERENT: [&str; 2] = [
     "02 alpha $ consul catalog services -tags",
     "05 beta $ dig v1.backend-service.service.cluster-01.peer.consul SRV",

@@ -15,8 +15,8 @@ use crate::{barrier, token};
 /// Time for which a read is retried until it reflects the latest change.
 const READ_RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Timeout for the whole replay, so that a hung agent does not time out at every step. It is below
-/// the ten-minute TTL of the scenario's checks.
+/// Timeout for the whole replay, so that a hung agent does not cause a separate timeout at every
+/// step. It is below the ten-minute TTL of the scenario's checks.
 const REPLAY_TIMEOUT: Duration = Duration::from_secs(500);
 
 /// Result of one step.
@@ -54,7 +54,7 @@ struct Replayer<'a> {
     pair: &'a Pair,
     names: NameSet,
     table: &'a KnownDifferences,
-    /// Recorded peering tokens paired with ours.
+    /// Each recorded peering token, paired with the corresponding token generated in this run.
     tokens: Vec<(String, String)>,
 }
 
@@ -64,7 +64,7 @@ impl Replayer<'_> {
         let mut found = Vec::new();
         for barrier in barrier::before(&step.id) {
             if let Err(error) = barrier.wait(self.pair, self.names) {
-                found.push(Difference::new("waited for", "a state", &error));
+                found.push(Difference::new("waited for", "the expected state", &error));
             }
         }
         let request = with_tokens(&step.request, &self.tokens);
@@ -95,7 +95,7 @@ impl Replayer<'_> {
     }
 }
 
-/// Pairs the tokens in a recorded response with ours, by position.
+/// Pairs the tokens in a recorded response with those in the replayed response, by position.
 fn token_pairs(golden: &Response, ours: &Response) -> Vec<(String, String)> {
     let text = |response: &Response| match response {
         Response::Http { body, .. } => body.clone(),
@@ -107,7 +107,7 @@ fn token_pairs(golden: &Response, ours: &Response) -> Vec<(String, String)> {
     pairs.map(|(expected, actual)| (expected.to_owned(), actual.to_owned())).collect()
 }
 
-/// Returns `request` with the recorded tokens replaced by ours.
+/// Returns `request` with the recorded tokens replaced by those generated in this run.
 fn with_tokens(request: &Request, tokens: &[(String, String)]) -> Request {
     let substitute = |text: &String| {
         tokens.iter().fold(text.clone(), |text, (expected, actual)| text.replace(expected, actual))

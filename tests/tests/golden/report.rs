@@ -1,4 +1,5 @@
-//! Summarizes a replay: `same S of N` for each chapter, followed by the steps that differ.
+//! Summarizes a replay: the number of identical steps in each chapter, followed by the steps that
+//! differ.
 
 use std::collections::BTreeMap;
 use std::fmt;

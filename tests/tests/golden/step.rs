@@ -7,9 +7,9 @@ use product_tests::dig::Reply;
 /// Target cluster of a step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Cluster {
-    /// The cluster that generates the token and exports.
+    /// The cluster that generates the peering token and exports services.
     Alpha,
-    /// The cluster that establishes and imports.
+    /// The cluster that establishes the peering and imports services.
     Beta,
 }
 

@@ -33,7 +33,7 @@ impl KnownDifferences {
                 in_table = true;
             } else if in_table && !cells[0].starts_with("---") {
                 rows.push(row(&cells).ok_or_else(|| {
-                    format!("differences, line {}: a row is | `step` | words and `places` | class | test |", number + 1)
+                    format!("differences, line {}: expected | `step` | description with `locations` | class | test |", number + 1)
                 })?);
             }
         }

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::step::{Cluster, Request, Response, Step};
 use product_tests::dig::Reply;
 
-/// Parses the file `text` of chapter number `chapter`. Errors include the line number.
+/// Parses `text`, the recording of chapter number `chapter`. Errors include the line number.
 pub(crate) fn parse(chapter: &str, text: &str) -> Result<Vec<Step>, String> {
     let mut steps = Vec::new();
     let mut seen = BTreeSet::new();
@@ -48,9 +48,9 @@ fn chunks(text: &str) -> Vec<(usize, String)> {
 }
 
 fn parse_step(chunk: &str) -> Result<Step, String> {
-    let (head, rest) = chunk.split_once('\n').ok_or("the step has one line only")?;
+    let (head, rest) = chunk.split_once('\n').ok_or("the step ends after its first line")?;
     let head = head.strip_prefix(">>> ").ok_or("no `>>>`")?;
-    let (word, request_line) = head.split_once(' ').ok_or("no cluster")?;
+    let (word, request_line) = head.split_once(' ').ok_or("missing cluster name")?;
     let cluster = [Cluster::Alpha, Cluster::Beta].into_iter().find(|c| c.name() == word);
     let cluster = cluster.ok_or_else(|| format!("unknown cluster {word}"))?;
     let id = crate::token::redact(head);
@@ -61,16 +61,16 @@ fn parse_step(chunk: &str) -> Result<Step, String> {
     }
     let (before, after) = match rest.strip_prefix("<<< ") {
         Some(after) => ("", after),
-        None => rest.split_once("\n<<< ").ok_or("no answer")?,
+        None => rest.split_once("\n<<< ").ok_or("missing response")?,
     };
-    let (outcome, rest) = after.split_once('\n').ok_or("the answer has one line only")?;
+    let (outcome, rest) = after.split_once('\n').ok_or("the response ends after its first line")?;
     let (request, response) = match request_line.strip_prefix("$ consul") {
         Some(arguments) => {
             let argv = arguments.split_whitespace().map(str::to_owned).collect();
             (Request::Command(argv), parse_command_output(outcome, rest)?)
         }
         None => {
-            let (method, path) = request_line.split_once(' ').ok_or("no path")?;
+            let (method, path) = request_line.split_once(' ').ok_or("missing request path")?;
             let (method, path, body) = (method.to_owned(), path.to_owned(), before.to_owned());
             (Request::Http { method, path, body }, parse_http_response(outcome, rest)?)
         }
@@ -81,8 +81,8 @@ fn parse_step(chunk: &str) -> Result<Step, String> {
 fn parse_command_output(outcome: &str, rest: &str) -> Result<Response, String> {
     let exit = outcome.strip_prefix("exit ").and_then(|code| code.parse().ok());
     let exit = exit.ok_or_else(|| format!("`{outcome}` is not an exit code"))?;
-    let rest = rest.strip_prefix("--- stdout\n").ok_or("no standard output")?;
-    let (stdout, stderr) = rest.rsplit_once("--- stderr\n").ok_or("no standard error")?;
+    let rest = rest.strip_prefix("--- stdout\n").ok_or("missing stdout section")?;
+    let (stdout, stderr) = rest.rsplit_once("--- stderr\n").ok_or("missing stderr section")?;
     // The recorder appends a blank line to each step.
     let stderr = stderr.strip_suffix('\n').unwrap_or(stderr);
     Ok(Response::Command { exit, stdout: stdout.to_owned(), stderr: stderr.to_owned() })
@@ -92,7 +92,7 @@ fn parse_http_response(outcome: &str, rest: &str) -> Result<Response, String> {
     let status = outcome.parse().map_err(|_| format!("`{outcome}` is not a status"))?;
     let (head, body) = match rest.strip_prefix('\n') {
         Some(body) => ("", body),
-        None => rest.split_once("\n\n").ok_or("no empty line after the headers")?,
+        None => rest.split_once("\n\n").ok_or("missing blank line after the headers")?,
     };
     let mut headers = BTreeMap::new();
     for line in head.lines() {
@@ -142,12 +142,12 @@ mod tests {
             error("\n>>> gamma GET /\n<<< 200\n\n\n"),
             "chapter 01, line 2: unknown cluster gamma"
         );
-        assert_eq!(error(">>> alpha GET /\n"), "chapter 01, line 1: no answer");
+        assert_eq!(error(">>> alpha GET /\n"), "chapter 01, line 1: missing response");
         assert_eq!(
             error(">>> alpha GET /\n<<< fine\n\n"),
             "chapter 01, line 1: `fine` is not a status"
         );
         let streams = ">>> alpha $ consul x\n<<< exit 0\n--- stdout\n";
-        assert_eq!(error(streams), "chapter 01, line 1: no standard error");
+        assert_eq!(error(streams), "chapter 01, line 1: missing stderr section");
     }
 }

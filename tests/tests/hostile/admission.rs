@@ -20,9 +20,9 @@ use crate::session::assert_status;
 
 const UNKNOWN_PEER_ID: &str = "7a8f9d6e-0000-4000-8000-000000000000";
 
-/// Consul dialers act on the gRPC status code, so each rejection uses Consul's. Rejections are
-/// delayed because Consul dialers may retry without backoff. peering/T-19, peering/T-40,
-/// peering/I-22
+/// Consul dialers act on the gRPC status code, so each rejection uses the same code as Consul.
+/// Rejections are delayed because Consul dialers may retry without backoff. Covers peering/T-19,
+/// peering/T-40 and peering/I-22.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rejections_use_consul_status_codes_and_are_delayed() {
     let guarded = GuardedCluster::start("door");
@@ -144,7 +144,7 @@ async fn blocking_peering_read_ignores_stream_status_changes() {
     guarded.assert_untouched(64);
 }
 
-/// peering/I-33
+/// Covers peering/I-33.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replicates_change_to_fifty_peers() {
     let guarded = GuardedCluster::start("fifty");

@@ -25,7 +25,7 @@ fn rejects_unparsable_files_with_line_and_column() {
             "deep.hcl: At 1:110: nested deeper than 100 levels",
         ),
         ("deep.json", &*format!("{{\"server\": {deep}"), "deep.json: At 1:1"),
-        ("list.json", "[1]", "list.json: At 1:1: the file must hold an object"),
+        ("list.json", "[1]", "list.json: At 1:1: expected an object at the top level"),
     ] {
         let message = startup_error(&scratch, name, text);
         assert!(
@@ -36,7 +36,7 @@ fn rejects_unparsable_files_with_line_and_column() {
     let file = scratch.path("latin.hcl");
     fs::write(&file, b"server = true\nnode_name = \"Gr\xfcn\"\n").unwrap();
     let message = startup_error_for_file(&scratch, &file);
-    assert!(message.contains("latin.hcl: At 2:16: the bytes are not UTF-8"), "{message}");
+    assert!(message.contains("latin.hcl: At 2:16: invalid UTF-8"), "{message}");
 }
 
 #[test]

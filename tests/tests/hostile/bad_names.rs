@@ -101,7 +101,7 @@ fn service_and_node_names_are_stored_verbatim() {
             listed.unwrap_or_else(|| rows.as_object().into_iter().flatten().map(|r| r.1).collect());
         let found: BTreeSet<&str> = rows.iter().filter_map(|row| row[key].as_str()).collect();
         for name in names.iter().filter(|name| *name != "*" || key != "Name") {
-            assert!(found.contains(&**name), "{path} has lost {name:?}");
+            assert!(found.contains(&**name), "{path} does not list {name:?}");
         }
     }
     let data = subject.scratch.path("subject-data");
@@ -171,10 +171,10 @@ fn rejects_undecodable_paths() {
     ] {
         let method = if path.contains("/agent/") { "PUT" } else { "GET" };
         for (name, expected) in [
-            ("a%00b", "cannot be printed"),
-            ("a%0d%0ab", "cannot be printed"),
-            ("a%1b%5b2J", "cannot be printed"),
-            ("%e2%80%8b", "cannot be printed"),
+            ("a%00b", "non-printable character"),
+            ("a%0d%0ab", "non-printable character"),
+            ("a%1b%5b2J", "non-printable character"),
+            ("%e2%80%8b", "non-printable character"),
             ("a%ffb", "not UTF-8"),
             ("%c0%ae%c0%ae", "not UTF-8"),
             ("a%zz", "two hexadecimal digits"),
@@ -217,7 +217,7 @@ fn files_outside_data_dir(dir: &Path, data: &Path) -> Vec<String> {
     outside.sort();
     let stored = |sub: &str| fs::read_dir(data.join(sub)).unwrap().count();
     let count = hostile_names().len();
-    // The fixture adds one of each, and `checks` also has a state subdirectory.
+    // The fixture adds one service and one check, and `checks` also has a state subdirectory.
     assert_eq!(
         (stored("services"), stored("checks")),
         (count + 1, count + 2),
@@ -265,7 +265,7 @@ fn dns_survives_hostile_names_and_malformed_packets() {
         let code = query_rcode(&build_query(name)).unwrap();
         assert!(code == 0 || code == 3, "{name:?}: {code}");
     }
-    // Malformed packets get an error or no response, and valid queries are still answered.
+    // Malformed packets get an error or no response, and valid queries still succeed.
     let valid_query = build_query(b"web");
     for length in 0..valid_query.len() {
         socket.send_to(&valid_query[..length], ("127.0.0.1", port)).unwrap();

@@ -149,7 +149,7 @@ fn rejects_invalid_query_parameters() {
         (500, "a=1;b=2", "semicolon"),
         (400, "partition=nowhere", "consul partition create -name nowhere"),
         (400, "ns=nowhere", "consul namespace create -name nowhere"),
-        (400, "ns=stage&ns=other", "name one"),
+        (400, "ns=stage&ns=other", "specify only one"),
     ] {
         let message = subject.expect_rejection(status, "GET", &format!("{web}?{query}"), "");
         assert!(message.contains(expected), "{expected}: {message}");

@@ -44,8 +44,7 @@ async fn acceptor(leaf: &ServerLeaf) -> (Acceptor, Arc<PeeringCertificate>) {
     (Acceptor::start(Some(config)).await, certificate)
 }
 
-/// peering/I-25
-/// peering/T-3
+/// Covers peering/I-25 and peering/T-3.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn secret_is_not_sent_to_untrusted_acceptor() {
     let guarded = GuardedCluster::start("no-voucher");
@@ -79,7 +78,7 @@ async fn secret_is_not_sent_to_untrusted_acceptor() {
     guarded.assert_untouched(64);
 }
 
-/// peering/I-25
+/// Covers peering/I-25.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn reports_expired_certificate_and_recovers_after_renewal() {
     let guarded = GuardedCluster::start("expired");

@@ -9,14 +9,13 @@ use crate::payload::{FOREIGN_ADDRESS, instance, payload, single_instance};
 
 const MANY: usize = 100_000;
 
-/// peering/T-38
-/// peering/T-42
+/// Covers peering/T-38 and peering/T-42.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn imported_names_are_scoped_to_their_peer() {
     let guarded = GuardedCluster::start("names");
     let mut mallory = guarded.mallory().await;
-    // Names of our node, instances and servers and of another peer's, including alternate
-    // spellings.
+    // The peer reuses the names of the local node, instances and servers, and those of another
+    // peer, including alternate spellings.
     for (nonce, service, id) in [
         ("1", "web", "web-1"),
         ("2", "consul", "consul"),
@@ -35,7 +34,7 @@ async fn imported_names_are_scoped_to_their_peer() {
     // Server addresses in tokens come from local catalog entries only.
     let token = guarded.token("delta");
     assert!(token.server_addresses.iter().all(|at| !at.contains(FOREIGN_ADDRESS)), "{token:?}");
-    // Its deletions also affect only its own imports.
+    // The peer's deletions also affect only the data imported from it.
     let empty_list = ExportedServiceList::default();
     mallory.upsert(EXPORTED_SERVICE_LIST, "6", "exported-service-list", &empty_list).await;
     assert_eq!(mallory.wait_for_ack("6").await, None);
@@ -139,7 +138,7 @@ async fn rejects_imports_beyond_per_peer_quota() {
             (name, payload(vec![large]))
         })
         .await;
-    let expected = "one peer may take 536870912";
+    let expected = "exceeds the per-peer limit of 536870912";
     assert!((150..250).contains(&rejections.len()), "{} of {SERVICES} rejected", rejections.len());
     assert!(
         rejections.iter().all(|rejection| rejection.message.contains(expected)),
@@ -148,6 +147,7 @@ async fn rejects_imports_beyond_per_peer_quota() {
     );
     guarded.wait_for_trouble("mallory", "ACTIVE", expected);
     guarded.delete("mallory");
-    // Allow for the rows, a copy during a snapshot, and Raft log and allocator overhead.
+    // The memory limit allows for the rows, a copy of them during a snapshot, and Raft log and
+    // allocator overhead.
     guarded.assert_untouched(2_048);
 }

@@ -97,8 +97,8 @@ fn rejects_data_dir_that_is_not_a_directory() {
     }
 }
 
-/// Returns a shell prelude under which file permissions are enforced even for root, if there is
-/// one.
+/// Returns a shell prelude under which file permissions are enforced even for root, or `None` if no
+/// such prelude works on this machine.
 fn permission_enforcing_prelude(dir: &Path) -> Option<&'static str> {
     let probe = dir.join("probe");
     fs::create_dir(&probe).unwrap();
@@ -156,11 +156,11 @@ fn leaves_foreign_data_dir_unmodified() {
     let scratch = Scratch::new("hostile-foreign").unwrap();
     // Consul stores its Raft log in `raft.db` or in a `wal` directory.
     for (number, (name, expected)) in [
-        ("raft/raft.db", "it is damaged or no raft log"),
-        ("raft/wal/wal-meta.db", "it holds \"wal\", which another program left there"),
+        ("raft/raft.db", "it is corrupt or not a Raft log"),
+        ("raft/wal/wal-meta.db", "it contains \"wal\", which belongs to another program"),
         (
             "raft/snapshots/2-18-1/state.bin",
-            "it holds \"snapshots\", which another program left there",
+            "it contains \"snapshots\", which belongs to another program",
         ),
         ("raft/peers.info", "it contains the data of a HashiCorp Consul server"),
     ]
@@ -218,11 +218,11 @@ fn rejects_damaged_raft_log_without_modifying_it() {
     let rows: Vec<u64> = rows.map(|(offset, _)| offset as u64).collect();
     let damages: [(&str, &dyn Fn()); 6] = [
         // Corrupt every occurrence, since freed pages retain stale copies.
-        ("one letter", &|| rows.iter().for_each(|offset| overwrite(*offset, b"0"))),
+        ("one byte changed", &|| rows.iter().for_each(|offset| overwrite(*offset, b"0"))),
         ("empty", &|| fs::write(&log, b"").unwrap()),
-        ("no magic", &|| overwrite(0, &[0; 64])),
+        ("header zeroed", &|| overwrite(0, &[0; 64])),
         ("noise", &|| fs::write(&log, vec![0xa5; 200_000]).unwrap()),
-        ("half of it", &|| File::options().write(true).open(&log).unwrap().set_len(half).unwrap()),
+        ("truncated to half", &|| File::options().write(true).open(&log).unwrap().set_len(half).unwrap()),
         ("torn pages", &|| overwrite(4_096, &vec![0xa5; good.len() - 4_096])),
     ];
     for (description, damage) in damages {

@@ -132,7 +132,8 @@ async fn serve(listener: TcpListener, routes: Routes, tls: Option<TlsAcceptor>) 
         let tls = tls.clone();
         connections.spawn(async move {
             let builder = http2::Builder::new(TokioExecutor::new());
-            // Connection errors are for the client side of the test to check.
+            // Connection errors are ignored here, because the test checks them on the dialer's
+            // side.
             match tls {
                 None => drop(builder.serve_connection(TokioIo::new(tcp), service).await),
                 Some(tls) => {

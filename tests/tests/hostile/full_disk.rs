@@ -61,7 +61,7 @@ fn keys(agent: &Agent, prefix: &str) -> Vec<String> {
 fn assert_persisted(found: &[String], acknowledged: &[String]) {
     assert!(
         found.starts_with(acknowledged) && found.len() <= acknowledged.len() + 1,
-        "{acknowledged:?} became {found:?}"
+        "acknowledged {acknowledged:?}, but found {found:?}"
     );
 }
 
@@ -83,7 +83,7 @@ fn full_disk_rejects_writes_serves_reads_and_loses_nothing() {
         "expected one line naming the file: {message}"
     );
     assert!(
-        message.contains("writes are refused")
+        message.contains("writes are disabled")
             || message.contains("may or may not have been applied"),
         "{message}"
     );
@@ -175,8 +175,8 @@ fn first_start_on_full_disk_fails_cleanly_and_can_be_retried() {
     assert_eq!(agent.request_json("PUT", "/v1/kv/x", "y"), Ok(Value::Bool(true)));
 }
 
-/// Returns a command that runs the size-limited agent piped through an unlimited `cat`, preserving
-/// the agent's exit code.
+/// Returns a command that runs the agent under the file size limit and pipes its output through a
+/// `cat` that is not limited. The agent's exit code is preserved.
 fn piped_agent_command(blocks: u32) -> Command {
     let mut command = agent::consul(std::path::Path::new("sh"));
     let script = format!(

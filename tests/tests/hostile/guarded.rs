@@ -55,7 +55,7 @@ impl GuardedCluster {
         let alpha = Cluster::start(&scratch, &consul(), "alpha", "beta");
         let beta = Cluster::start(&scratch, &consul(), "beta", "alpha");
         connect(&alpha, &beta);
-        // No TTL check, because a restart would change its status.
+        // This service has no TTL check, because a restart would change the check's status.
         alpha.request_json("PUT", "/v1/agent/service/register", r#"{"Name": "web", "Port": 9001}"#);
         for number in 0..10 {
             alpha.request_json("PUT", &format!("/v1/kv/guarded/{number}"), "ours");
@@ -104,7 +104,7 @@ impl GuardedCluster {
         self.alpha.request_json("PUT", "/v1/config", &exports(services, peers));
     }
 
-    /// Deletes a peering and waits until it is gone.
+    /// Deletes a peering and waits until it has been removed.
     pub(crate) fn delete(&self, name: &str) {
         self.alpha.request_json("DELETE", &format!("/v1/peering/{name}"), "");
         let gone = || match self.alpha.agent.request("GET", &format!("/v1/peering/{name}"), "")? {
@@ -112,7 +112,7 @@ impl GuardedCluster {
             response => Err(format!("{} {}", response.status, response.body)),
         };
         poll::until(WAIT_TIMEOUT, gone)
-            .unwrap_or_else(|error| panic!("{name} is still there: {error}"));
+            .unwrap_or_else(|error| panic!("peering {name} was not removed: {error}"));
     }
 
     /// Returns the names of `alpha`'s peerings.
@@ -134,7 +134,7 @@ impl GuardedCluster {
             };
             let trouble = field("Trouble:");
             let matches = field("State:") == state && trouble.contains(expected);
-            // Empty expected text means that there must be no trouble.
+            // An empty `expected` requires the `Trouble` field to be empty.
             if matches && (trouble.is_empty() == expected.is_empty()) {
                 Ok(())
             } else {
@@ -195,8 +195,8 @@ impl GuardedCluster {
         memory::peak_growth(self.alpha.agent.process.id(), self.baseline_memory)
     }
 
-    /// Asserts that local data and the good peering are intact, no acknowledged write was lost,
-    /// peak memory grew by at most `mebibytes`, and the server shuts down cleanly.
+    /// Asserts that local data and the peering with `beta` are intact, no acknowledged write was
+    /// lost, peak memory grew by at most `mebibytes`, and the server shuts down cleanly.
     pub(crate) fn assert_untouched(self, mebibytes: u64) {
         let Self { mut alpha, beta, pulse, before, baseline_memory, .. } = self;
         let keys = pulse.finish();

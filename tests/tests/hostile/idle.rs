@@ -85,7 +85,7 @@ fn connection_limit_is_per_client_address() {
     probe(port).unwrap();
     subject.assert_serves_other_clients();
     connected.pop();
-    // The slot is released once the agent notices the close.
+    // The connection slot is released once the agent detects that the connection was closed.
     let served = poll::until(WAIT_TIMEOUT, || {
         let mut stream = connect_from(attacker(0), port).map_err(|e| e.to_string())?;
         stream
@@ -145,7 +145,8 @@ fn ten_thousand_partial_heads_use_bounded_memory() {
     let attackers = attackers.min(50);
     if attackers < 50 {
         skipped(&format!(
-            "all but {attackers} attackers: this machine allows {file_limit} open files"
+            "using only {attackers} source addresses, because this machine allows {file_limit} \
+             open files"
         ));
     }
     let subject = start_with_ulimit("idle", "ulimit -S -n 1024");
@@ -261,7 +262,7 @@ fn closes_idle_grpc_connections() {
         files if files <= before + 2 => Ok(()),
         files => Err(files),
     });
-    assert_eq!(closed, Ok(()), "{before} before");
+    assert_eq!(closed, Ok(()), "{before} files were open before");
     drop(silent);
     subject.assert_untouched();
     subject.assert_memory(64);

@@ -100,7 +100,7 @@ async fn acknowledged_imports_survive_sigkill() {
         let mut mallory = open(&token, &token.peer_id, &secret).await.unwrap();
         let name = |number: usize| format!("round-{round}-{number:03}");
         let mut acknowledged = Vec::new();
-        // All of these fit in the flow-control window. Wait for half of the ACKs.
+        // All 60 resources fit in the flow-control window. Wait for half of the ACKs.
         for number in 0..60 {
             let name = name(number);
             mallory.upsert(EXPORTED_SERVICE, &name, &name, &single_instance(&name)).await;
@@ -151,7 +151,7 @@ fn converges_after_sigkill_of_peer() {
         let left = imported(&guarded.alpha, "gamma");
         gone.iter().find(|name| left.contains(*name)).map_or(Ok(()), Err)
     };
-    poll::until(WAIT_TIMEOUT, left).unwrap_or_else(|name| panic!("{name} is still there"));
+    poll::until(WAIT_TIMEOUT, left).unwrap_or_else(|name| panic!("{name} is still imported"));
     guarded.wait_for_trouble("gamma", "ACTIVE", "");
     guarded.assert_untouched(192);
 }

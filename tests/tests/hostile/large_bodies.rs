@@ -145,7 +145,7 @@ fn rejects_malformed_chunked_encoding() {
             "{:?}: {response}",
             String::from_utf8_lossy(body)
         );
-        assert!(response.contains("did not arrive whole"), "{response}");
+        assert!(response.contains("failed to read the request body"), "{response}");
     }
     // An endless chunk extension, and an endless trailer.
     for prefix in [&b"3;"[..], b"0\r\nX-Odd: "] {

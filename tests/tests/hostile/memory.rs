@@ -6,7 +6,7 @@ const MIB: u64 = 1024 * 1024;
 
 /// Resets the peak RSS and returns it as the baseline, in bytes.
 pub(crate) fn reset_peak(pid: u32) -> u64 {
-    // If the kernel refuses the reset, the baseline is the peak since process start.
+    // If the kernel does not permit the reset, the baseline is the peak since process start.
     drop(fs::write(format!("/proc/{pid}/clear_refs"), "5"));
     field(pid, "VmHWM:")
 }

@@ -1,5 +1,5 @@
-//! Acceptors that reject the dialer, send it bad data or move: where it dials next, and what status
-//! it reports.
+//! Tests with acceptors that reject the dialer, send it invalid data or change their address. They
+//! check which address the dialer tries next and which status it reports.
 
 use tonic::{Code, Status};
 use wire::peering::{PeeringServerAddresses, PeeringTrustBundle};
@@ -17,7 +17,7 @@ async fn deleting_peering_while_stream_opens_sends_terminated() {
     let mut acceptor = guarded.gamma().await;
     let pending = acceptor.next_stream().await;
     guarded.delete("gamma");
-    // That stream is abandoned, and a new one delivers the termination.
+    // The pending stream is abandoned, and a new stream delivers `Terminated`.
     drop(pending);
     let mut session = acceptor.next_stream().await.accept();
     loop {
@@ -110,7 +110,7 @@ async fn dials_next_address_after_follower_rejects() {
     guarded.assert_untouched(64);
 }
 
-/// peering/I-8
+/// Covers peering/I-8.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dials_server_addresses_received_from_peer() {
     let guarded = GuardedCluster::start("moved");

@@ -52,7 +52,7 @@ impl Canary {
     /// Waits for one more complete round, stops the thread and returns the acknowledged keys.
     pub(crate) fn finish(self) -> Vec<String> {
         let seen = self.rounds.load(Ordering::Relaxed);
-        // Wait for two, since the current round may have started earlier.
+        // Wait for two rounds, because the current round may have started before this call.
         let progress = poll::until(WAIT_TIMEOUT, || {
             let is_enough = self.rounds.load(Ordering::Relaxed) >= seen + 2;
             let keep_waiting = !is_enough && !self.thread.is_finished();
@@ -63,7 +63,8 @@ impl Canary {
         keys
     }
 
-    /// Stops after a server was killed, ignoring errors, and returns the acknowledged keys.
+    /// Stops the thread after a server was killed, ignoring its errors, and returns the
+    /// acknowledged keys.
     pub(crate) fn abort(self) -> Vec<String> {
         self.stop_and_join().1
     }

@@ -98,7 +98,7 @@ fn rejects_malformed_request_with_400() {
         let request = String::from_utf8_lossy(bytes);
         assert!(response.starts_with("HTTP/1.1 400 "), "{request:?}: {response}");
     }
-    // The HTTP/2 preface. HTTP/2 is only supported over TLS.
+    // The HTTP/2 preface gets no response, because HTTP/2 is only supported over TLS.
     assert_eq!(exchange(port, b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"), "");
     subject.assert_untouched();
 }

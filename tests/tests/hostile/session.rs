@@ -15,7 +15,8 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(15);
 
 pub(crate) type Frame = Result<ReplicationMessage, Status>;
 
-/// A manually driven stream. It sends no automatic ACKs, and heartbeats only with upserts.
+/// A manually driven peer stream. It never sends ACKs automatically, and sends heartbeats
+/// automatically only along with upserts.
 #[derive(Debug)]
 pub(crate) struct Session {
     pub(crate) outbound: mpsc::Sender<Frame>,

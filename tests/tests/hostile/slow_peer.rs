@@ -47,7 +47,7 @@ async fn non_reading_peer_blocks_nothing_and_is_marked_failing() {
     session.subscribe(EXPORTED_SERVICE).await;
     session.subscribe(TRUST_BUNDLE).await;
     guarded.wait_for_state("gamma", "ACTIVE");
-    // This is twice the memory limit if everything were buffered.
+    // If all of these updates were buffered, they would take twice the memory limit.
     for round in 0..50 {
         register_bulk(&guarded.alpha, &names, round % 10);
     }
@@ -173,7 +173,7 @@ async fn times_out_trickled_handshake_and_missing_open() {
         let idle_body = tokio_stream::pending();
         let status =
             timeout(WAIT_TIMEOUT, client.stream_resources(idle_body)).await.unwrap().unwrap_err();
-        assert_status(&status, Code::DeadlineExceeded, "no message came within 10 s");
+        assert_status(&status, Code::DeadlineExceeded, "timed out after 10 s waiting for the first message");
     };
     tokio::join!(trickled, silent);
     guarded.assert_untouched(64);
@@ -188,7 +188,7 @@ async fn times_out_on_silent_acceptor() {
     let token = token_for(std::slice::from_ref(&address), Vec::new(), "");
     let message = guarded.establish("gamma", &token).expect_err("taken");
     assert!(
-        message.contains("no answer in time; is the address reachable from here?"),
+        message.contains("timed out; check that the address is reachable from this server"),
         "{message}"
     );
     assert!(
@@ -197,8 +197,8 @@ async fn times_out_on_silent_acceptor() {
     );
     assert_eq!(guarded.peerings(), ["beta"]);
 
-    // The acceptor serves the exchange and one stream, then redirects to the black hole. That dial
-    // times out too.
+    // The acceptor serves the secret exchange and one stream, then advertises the unresponsive
+    // listener as its address. The redial times out too.
     let mut acceptor = guarded.gamma().await;
     let mut session = acceptor.next_stream().await.accept();
     let moved = wire::peering::PeeringServerAddresses { addresses: vec![address] };
@@ -207,7 +207,7 @@ async fn times_out_on_silent_acceptor() {
     assert_eq!(session.wait_for_ack("1").await, None);
     session.heartbeat().await;
     drop((session, acceptor));
-    guarded.wait_for_trouble("gamma", "FAILING", "no answer in time");
+    guarded.wait_for_trouble("gamma", "FAILING", "timed out");
     guarded.delete("gamma");
     guarded.assert_untouched(64);
 }

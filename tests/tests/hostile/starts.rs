@@ -34,7 +34,7 @@ pub(crate) fn startup_error_for_command(scratch: &Scratch, mut command: Command)
         process.wait(WAIT_TIMEOUT).unwrap_or_else(|error| panic!("{error}:\n{}", process.log()));
     let output = process.log();
     std::fs::remove_file(process.log_path()).unwrap();
-    assert_eq!(status.code(), Some(1), "{command_line} was accepted:\n{output}");
+    assert_eq!(status.code(), Some(1), "{command_line} should have exited with code 1:\n{output}");
     assert_eq!(log::panic_line(&output), None, "{command_line}");
     // Skip the log lines and startup banner that precede the error.
     let offset = output

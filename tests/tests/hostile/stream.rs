@@ -11,7 +11,7 @@ use crate::guarded::GuardedCluster;
 use crate::payload::{instance, payload, single_instance};
 use crate::session::assert_status;
 
-/// peering/I-30
+/// Covers peering/I-30.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rejects_and_reports_protocol_violations() {
     let guarded = GuardedCluster::start("rules");
@@ -66,7 +66,7 @@ async fn rejects_and_reports_protocol_violations() {
 async fn oversized_message_closes_only_its_stream() {
     let guarded = GuardedCluster::start("large");
     let mut mallory = guarded.mallory().await;
-    // Above tonic's default limit of 4 MiB.
+    // This message exceeds tonic's default limit of 4 MiB and must still be accepted.
     let mut nodes: Vec<CheckServiceNode> =
         (0..200).map(|n| instance("n", "web", &format!("web-{n}"))).collect();
     for node in &mut nodes {
@@ -104,7 +104,8 @@ async fn rejects_decoding_bomb_before_expanding_it() {
     };
     for (nonce, url, value, expected) in [
         ("1", EXPORTED_SERVICE, empty_fields(1), "Nodes[0].Node must be set"),
-        // Checks of one instance, tags of its service, and listeners of its proxy.
+        // The next three cases repeat the checks of one instance, the tags of its service, and the
+        // upstreams of its proxy.
         ("2", EXPORTED_SERVICE, nested(1, empty_fields(3)), "Nodes[0] is larger than"),
         ("3", EXPORTED_SERVICE, nested(1, nested(2, empty_fields(4))), "Nodes[0] is larger than"),
         (
@@ -113,7 +114,7 @@ async fn rejects_decoding_bomb_before_expanding_it() {
             nested(1, nested(2, nested(11, empty_fields(6)))),
             "Nodes[0] is larger than",
         ),
-        ("5", EXPORTED_SERVICE_LIST, empty_fields(1), "Services[0] must be a service's name"),
+        ("5", EXPORTED_SERVICE_LIST, empty_fields(1), "Services[0] must be a service name"),
         ("6", TRUST_BUNDLE, empty_fields(3), "the payload is larger than"),
         ("7", TRUST_BUNDLE, vec![0xff; 9], "cannot decode the payload"),
     ] {
@@ -143,7 +144,8 @@ async fn replayed_nonces_are_harmless() {
         assert_eq!(mallory.wait_for_ack("00000001").await, None);
     }
     assert_eq!(guarded.imported("mallory", "web"), ["n 203.0.113.66 web-3"]);
-    // The peer replays our nonce: it is accepted once and then ignored.
+    // The peer acknowledges the server's nonce repeatedly: the first ACK is accepted and the rest
+    // are ignored.
     mallory.subscribe(EXPORTED_SERVICE).await;
     let nonce = mallory.next_resource().await.nonce;
     for _ in 0..1_000 {

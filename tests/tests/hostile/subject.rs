@@ -177,13 +177,13 @@ fn seed_data(agent: &Agent) {
 /// Waits until the agent's own registrations are in the catalog, after which the state is stable.
 fn await_registered(agent: &Agent) {
     let registered =
-        agent.await_json("/v1/health/state/any", WAIT_TIMEOUT, "all checks are there", |all| {
+        agent.await_json("/v1/health/state/any", WAIT_TIMEOUT, "all checks are in the catalog", |all| {
             let names = all.as_array().into_iter().flatten().map(|check| &check["CheckID"]);
             names.filter(|id| *id == "service:web" || *id == "serfHealth").count() == 2
         });
     registered.unwrap_or_else(|error| panic!("{error}"));
     let cataloged =
-        agent.await_json("/v1/catalog/services", WAIT_TIMEOUT, "all services are there", |all| {
+        agent.await_json("/v1/catalog/services", WAIT_TIMEOUT, "all services are in the catalog", |all| {
             ["consul", "web", "db"].iter().all(|name| !all[name].is_null())
         });
     cataloged.unwrap_or_else(|error| panic!("{error}"));

@@ -46,7 +46,7 @@ fn assert_not_logged(cluster: &Cluster, token: &str) {
     assert!(!log.contains(token) && !log.contains(decoded.establishment_secret.expose()));
 }
 
-/// peering/I-29
+/// Covers peering/I-29.
 #[test]
 fn rejects_malformed_tokens_with_one_line_error() {
     let guarded = GuardedCluster::start("no-token");
@@ -70,7 +70,7 @@ fn rejects_malformed_tokens_with_one_line_error() {
     for other in ["", "\0\0\0\0", "hvs.CAESIJ3x", "-----BEGIN CERTIFICATE-----", "[]", "W10="] {
         expect_rejection(&guarded, other);
     }
-    // The same through the CLI.
+    // The CLI rejects malformed tokens in the same way.
     for wrong in ["not-base64!", JWT, &good[..good.len() / 2 / 4 * 4]] {
         let args = ["peering", "establish", "-name", "wrong", "-peering-token", wrong];
         let output = guarded.alpha.agent.cli(&args).unwrap();
@@ -79,7 +79,7 @@ fn rejects_malformed_tokens_with_one_line_error() {
         assert!(message.starts_with("Error establishing peering for wrong:"), "{message}");
         assert!(message.lines().count() == 1 && !message.contains(wrong), "{message}");
     }
-    // None of this consumed the valid token.
+    // The rejected attempts did not consume the valid token.
     guarded.establish("extra", &good).unwrap();
     guarded.wait_for_state("extra", "ACTIVE");
     for cluster in [&guarded.alpha, &guarded.beta] {
@@ -105,7 +105,7 @@ fn rejects_huge_tokens_without_echoing_them() {
             );
         }
     }
-    // Large, but within the body size limit.
+    // These tokens are large but within the body size limit.
     let huge = "x".repeat(600_000);
     expect_rejection(&guarded, &huge);
     let decoded = PeeringToken::decode(&beta_token(&guarded, "extra")).unwrap();
@@ -132,7 +132,7 @@ fn rejects_huge_tokens_without_echoing_them() {
     guarded.assert_untouched(64);
 }
 
-/// peering/T-22, peering/I-3
+/// Covers peering/T-22 and peering/I-3.
 #[test]
 fn rejects_own_superseded_and_used_tokens() {
     let guarded = GuardedCluster::start("used-token");
@@ -160,7 +160,7 @@ fn rejects_own_superseded_and_used_tokens() {
     guarded.assert_untouched(64);
 }
 
-/// peering/I-3
+/// Covers peering/I-3.
 #[test]
 fn acceptor_rejects_token_of_deleted_peering() {
     let guarded = GuardedCluster::start("orphan-token");

@@ -1,5 +1,5 @@
 //! Differential test of generated ACL policies against the Consul binary named by `CONSUL_ORACLE`.
-//! We may be stricter than Consul, but never more permissive.
+//! Proconsul may be stricter than Consul, but never more permissive.
 //!
 //! `ACL_POLICY_CASES` and `ACL_POLICY_SEED` select the cases. `ACL_POLICY_RECORD` names a file that
 //! receives Consul's decisions, in the format of
@@ -102,7 +102,7 @@ fn env_number(name: &str, default: u64) -> u64 {
 #[test]
 fn generated_policies_grant_no_more_than_in_consul() {
     let Some(oracle) = std::env::var_os("CONSUL_ORACLE") else {
-        print_notice("skipped: no oracle");
+        print_notice("skipped: CONSUL_ORACLE is not set");
         return;
     };
     let scratch = Scratch::new("acl-policies").unwrap();
@@ -128,7 +128,7 @@ fn generated_policies_grant_no_more_than_in_consul() {
                 let warnings = model::acl::Rules::warnings(&text, &model::Tenancy::default());
                 let is_extension = warnings.iter().any(|line| line.contains("rejects this form"));
                 let is_unexpected = is_accepted_here && !is_extension;
-                failures.extend(is_unexpected.then(|| format!("accepted only here: {text}")));
+                failures.extend(is_unexpected.then(|| format!("accepted by Proconsul but not by Consul: {text}")));
                 rejected.push(text);
             }
         }
@@ -137,7 +137,7 @@ fn generated_policies_grant_no_more_than_in_consul() {
             let (actual, expected) = (ours.decide(&names, &probes).concat(), expected.concat());
             let mut digits = actual.chars().zip(expected.chars()).zip(probes.iter().cycle());
             if let Some((_, probe)) = digits.find(|(digits, _)| *digits == ('1', '0')) {
-                failures.push(format!("{probe} is allowed only here: {accepted:?}"));
+                failures.push(format!("{probe} is allowed by Proconsul but not by Consul: {accepted:?}"));
             }
         }
         let [deny, allow] = expected;

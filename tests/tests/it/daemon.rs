@@ -125,7 +125,7 @@ fn json_log_is_line_delimited_and_reports_check_output() {
     }
 }
 
-/// Container images start the agent this way.
+/// Container images start the agent with both `-dev` and a data directory.
 #[test]
 fn dev_mode_with_data_dir_keeps_services_and_node_id() {
     let scratch = Scratch::new("dev-data").unwrap();
@@ -157,8 +157,8 @@ fn dev_mode_with_data_dir_keeps_services_and_node_id() {
     assert_eq!(restarted.request("GET", "/v1/kv/a", "").unwrap().status, 404);
 }
 
-/// With the agent's raised limit, programs that close every possible inherited descriptor would
-/// take minutes.
+/// Check scripts must not inherit the agent's raised open file limit, because programs that close
+/// every possible descriptor at startup would take minutes.
 #[test]
 fn check_scripts_inherit_original_open_file_limit() {
     let scratch = Scratch::new("script-limit").unwrap();
@@ -170,7 +170,7 @@ check { id = "none" name = "none" args = ["/no/such/program"] interval = "1s" }"
     let mut agent = Agent::launch_with_prelude(&scratch, plan, "ulimit -S -n 777").unwrap();
     agent.wait_for_leader().unwrap_or_else(|error| panic!("{error}"));
     let check_output = |checks: &Value, id: &str| checks[id]["Output"].as_str().map(str::to_owned);
-    let checks = agent.await_json("/v1/agent/checks", WAIT_TIMEOUT, "both ran", |checks| {
+    let checks = agent.await_json("/v1/agent/checks", WAIT_TIMEOUT, "both checks have run", |checks| {
         ["limit", "none"]
             .iter()
             .all(|id| check_output(checks, id).is_some_and(|output| !output.is_empty()))

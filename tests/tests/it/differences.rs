@@ -86,7 +86,7 @@ fn stores_gossip_key_and_warns_that_gossip_is_unused() {
     assert_eq!(keys[0]["NumNodes"], 1);
     let log = agent.process.log();
     assert!(
-        log.lines().any(|line| line.contains("WARN") && line.contains("no gossip yet")),
+        log.lines().any(|line| line.contains("WARN") && line.contains("does not support gossip")),
         "{log}"
     );
     assert!(!log.contains("pUqJrVyVRj5"), "the gossip key was logged");

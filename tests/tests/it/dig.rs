@@ -1,5 +1,6 @@
-//! Runs the real `dig` against live agents and compares its output with tables. The tables also
-//! hold for Consul, selected with `CONSUL_BINARY`.
+//! Runs the real `dig` against live agents and compares its output with tables of expected
+//! responses. Except where noted, the tables also apply to Consul, which can be selected with
+//! `CONSUL_BINARY`.
 
 mod better;
 mod catalog;
@@ -59,13 +60,13 @@ impl Resolver {
         dig::query(self.port, question).unwrap_or_else(|error| panic!("{error}"))
     }
 
-    /// Asserts every row of a table.
+    /// Runs every query in a table and asserts that it gets the expected response.
     fn assert_table(&self, catalog: &Catalog, table: &str) {
         let failures: Vec<String> = table::rows(table)
             .iter()
             .filter_map(|row| row.check(&self.dig(&row.question(catalog)), catalog).err())
             .collect();
-        assert!(failures.is_empty(), "{} rows:\n{}", failures.len(), failures.join("\n"));
+        assert!(failures.is_empty(), "{} queries failed:\n{}", failures.len(), failures.join("\n"));
     }
 }
 
@@ -73,7 +74,7 @@ impl Resolver {
 fn skip_without_dig() -> bool {
     let absent = !dig::is_installed();
     if absent {
-        print_notice("skipped: no dig");
+        print_notice("skipped: dig is not installed");
     }
     absent
 }

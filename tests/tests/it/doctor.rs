@@ -60,12 +60,12 @@ fn doctor_diagnoses_each_peering_fault() {
     let mut beta = Cluster::start(&scratch, &consul(), "beta", "cluster-a");
     connect(&alpha, &beta);
 
-    // An export that matches no service.
+    // The export names a service that does not exist.
     alpha.register("web", 8080);
     alpha.export(&["weeb"]);
     let expected = ["1 of 1 exports has no service", "Did you mean: web?"];
     wait_for_output(&alpha, &["doctor"], 1, &expected);
-    // The suggested commands fix it.
+    // Running the suggested commands fixes the export.
     run_suggestion(&alpha, "services export -name web -consumer-peers cluster-b");
     assert!(!wait_for_output(&alpha, &["doctor"], 1, &["weeb"]).contains("services export"));
     let entry = run_suggestion(&alpha, "config read -kind exported-services -name default");
@@ -80,7 +80,7 @@ fn doctor_diagnoses_each_peering_fault() {
     wait_for_output(&beta, &["doctor", "-name", "cluster-a"], 0, &healthy);
     let json = wait_for_output(&beta, &["doctor", "-format=json"], 0, &["\"Verdict\":\"OK\""]);
     assert!(json.starts_with('['), "{json}");
-    // A critical service. Only the exporter has the check output.
+    // The exported service becomes critical. Only the exporter's report includes the check output.
     alpha.request_json("PUT", "/v1/agent/check/fail/service:web-1?note=disk+full", "");
     wait_for_output(
         &alpha,
@@ -106,9 +106,9 @@ fn doctor_diagnoses_each_peering_fault() {
         1,
         &[&connection_refused, "1 service is served as it was", "consul members"],
     );
-    wait_for_output(&beta, &["retry", "-name", "cluster-a"], 1, &["nobody listens there"]);
-    wait_for_output(&beta, &["list"], 0, &["cluster-a is FAILING: no stream with"]);
-    let json_fields = ["\"Trouble\":\"no stream with", "\"Synced\":false", "\"Freshness\":{"];
+    wait_for_output(&beta, &["retry", "-name", "cluster-a"], 1, &["no server is listening"]);
+    wait_for_output(&beta, &["list"], 0, &["cluster-a is FAILING: failed to connect to"]);
+    let json_fields = ["\"Trouble\":\"failed to connect to", "\"Synced\":false", "\"Freshness\":{"];
     wait_for_output(&beta, &["list", "-format=json"], 0, &json_fields);
     wait_for_output(&beta, &["read", "-name", "cluster-a", "-format=json"], 0, &json_fields);
     // The failure state survives a restart.
@@ -116,19 +116,20 @@ fn doctor_diagnoses_each_peering_fault() {
     beta = restart(&scratch, beta);
     wait_for_output(&beta, &["list"], 0, &["cluster-a  FAILING  1 "]);
     // Wait for a failed dial, or the acceptor could be back before the first attempt.
-    wait_for_log(&beta, "no stream with peer");
+    wait_for_log(&beta, "failed to connect to peer");
     // Once the acceptor is back, `retry` skips the backoff.
     alpha = restart(&scratch, alpha);
     wait_for_output(&beta, &["retry", "-name", "cluster-a"], 0, &["cluster-a is connected"]);
-    wait_for_log(&beta, "peer cluster-a is back after ");
-    // Graceful shutdown of the acceptor.
+    wait_for_log(&beta, "peer cluster-a reconnected after ");
+    // The acceptor shuts down gracefully.
     alpha.agent.process.signal("TERM").unwrap();
     alpha.agent.process.wait(WAIT_TIMEOUT).unwrap();
     wait_for_output(&beta, &["doctor"], 1, &[&connection_refused, "consul members"]);
     alpha = restart(&scratch, alpha);
     wait_for_output(&beta, &["retry", "-name", "cluster-a"], 0, &["cluster-a is connected"]);
 
-    // The peering is deleted while the dialer is down. It is gone by the time the request returns.
+    // The peering is deleted while the dialer is down. The acceptor has removed it by the time the
+    // request returns.
     beta.agent.process.kill().unwrap();
     wait_for_output(
         &alpha,
@@ -144,7 +145,7 @@ fn doctor_diagnoses_each_peering_fault() {
     let ended = ["cluster-a  ENDED  cluster-a has deleted this peering", "To peer again:"];
     wait_for_output(&beta, &["doctor"], 1, &ended);
 
-    // An unknown peer name or an unreachable agent exits with code 2.
+    // The doctor exits with code 2 for an unknown peer name or an unreachable agent.
     wait_for_output(&beta, &["doctor", "-name", "clustr-a"], 2, &["did you mean cluster-a?"]);
     beta.agent.process.kill().unwrap();
     wait_for_output(&beta, &["doctor"], 2, &["connection refused"]);

@@ -33,7 +33,7 @@ impl Authority {
         Self { name, issuer }
     }
 
-    /// Writes `FILE.pem` and `FILE-key.pem`.
+    /// Issues a certificate and writes it and its key to `FILE.pem` and `FILE-key.pem`.
     fn issue(&self, scratch: &Scratch, file: &str, has_expired: bool) {
         let key = KeyPair::generate().unwrap();
         let names = ["localhost", "127.0.0.1"].map(str::to_owned);
@@ -235,7 +235,7 @@ fn reports_unusable_certificate_files_in_one_line() {
     std::fs::copy(scratch.path("another-key.pem"), scratch.path("server-key.pem")).unwrap();
     let output = rejected("mismatch");
     let mismatch = format!(
-        "{line}key_file: server-key.pem: the private key does not belong to the certificate in server.pem"
+        "{line}key_file: server-key.pem: the private key does not match the certificate in server.pem"
     );
     assert!(output.lines().any(|output| output == mismatch), "{output}");
 

@@ -1,5 +1,5 @@
-//! Peering interoperability scenarios. Each runs between two of our clusters, and, if
-//! `CONSUL_ORACLE` names a Consul binary, against Consul in both roles.
+//! Peering interoperability scenarios. Each runs between two Proconsul clusters and, if
+//! `CONSUL_ORACLE` names a Consul binary, against Consul as both acceptor and dialer.
 
 use std::path::PathBuf;
 
@@ -13,17 +13,17 @@ use crate::peers::Cluster;
 macro_rules! for_each_pair {
     ($story:path) => {
         #[test]
-        fn between_two_of_ours() {
+        fn proconsul_dials_proconsul() {
             $story($crate::interop::Pair::OURS);
         }
 
         #[test]
-        fn when_the_oracle_generates_and_we_dial() {
+        fn proconsul_dials_consul() {
             $story($crate::interop::Pair::WE_DIAL);
         }
 
         #[test]
-        fn when_we_generate_and_the_oracle_dials() {
+        fn consul_dials_proconsul() {
             $story($crate::interop::Pair::THEY_DIAL);
         }
     };
@@ -41,7 +41,7 @@ mod synced;
 mod walk;
 mod writer;
 
-/// The binary that a cluster runs: ours or the Consul oracle.
+/// The implementation that a cluster runs. The Consul binary is named by `CONSUL_ORACLE`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Implementation {
     Ours,
@@ -81,7 +81,7 @@ impl Implementation {
         }
         let oracle = std::env::var_os("CONSUL_ORACLE").map(PathBuf::from);
         if oracle.is_none() {
-            print_notice("skipped: no oracle");
+            print_notice("skipped: CONSUL_ORACLE is not set");
         }
         oracle
     }
@@ -106,7 +106,7 @@ impl Clusters {
         [(&self.acceptor, &self.dialer), (&self.dialer, &self.acceptor)]
     }
 
-    /// Returns each cluster that runs our binary, with its peer.
+    /// Returns each cluster that runs Proconsul, with its peer.
     fn our_sides(&self) -> Vec<(&Cluster, &Cluster)> {
         let implementations = [self.pair.acceptor, self.pair.dialer];
         let both = self.both_ways().into_iter().zip(implementations);

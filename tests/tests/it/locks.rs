@@ -111,7 +111,7 @@ fn semaphore_limits_concurrent_holders() {
     let expected = "Lock acquisition failed: semaphore limit conflict (lock: 2, local: 3)\n";
     assert_eq!(String::from_utf8_lossy(&other.stderr), expected);
     holders.push(hold("third", "three"));
-    // The shared lock key plus one key per contender.
+    // Expect the shared lock key plus one key for each of the three contenders.
     let is_contending = || match agent.request_json("GET", "/v1/kv/jobs/x/?keys", "") {
         Ok(Value::Array(keys)) if keys.len() == 4 => Ok(()),
         other => Err(format!("{other:?}")),

@@ -1,5 +1,5 @@
 //! Differential test of login decisions against Consul, on generated selectors, claim sets and bind
-//! names. We may be stricter in the ways listed here, but never more permissive.
+//! names. Proconsul may be stricter in the ways listed here, but never more permissive.
 //!
 //! If `CONSUL_ORACLE` names a Consul binary, a new corpus is compared as well. `LOGINS_SEED=N`
 //! reproduces a corpus, and `LOGINS_RECORD=1` saves a smaller one as the recorded sample.
@@ -69,8 +69,8 @@ fn parse_recording(text: &str) -> (Corpus, Decisions) {
     (corpus, consul)
 }
 
-/// Returns `true` if Consul may match where we do not: a pattern or empty string compared with a
-/// missing claim, a string that is not UTF-8, or a number that Consul rounds.
+/// Returns `true` if Consul may match where Proconsul does not: a pattern or empty string compared
+/// with a missing claim, a string that is not UTF-8, or a number that Consul rounds.
 fn may_be_stricter(selector: &str, claims: &Value) -> bool {
     ["matches", "\"\"", "``", "\\xff"].iter().any(|part| selector.contains(part))
         || has_huge_number(claims)
@@ -98,7 +98,7 @@ fn differences(corpus: &Corpus, consul: &Decisions) -> Vec<String> {
         };
         if let Some((set, claims)) = corpus.claims.iter().enumerate().find(differs) {
             let ours = ours.selectors[index].get(set..=set);
-            found.push(format!("{selector:?} with {claims}: ours {ours:?}"));
+            found.push(format!("{selector:?} with {claims}: Proconsul {ours:?}"));
         }
     }
     for (index, name) in corpus.names.iter().enumerate() {
@@ -109,14 +109,14 @@ fn differences(corpus: &Corpus, consul: &Decisions) -> Vec<String> {
                 || name.1.contains('"')
                 || has_huge_number(claims);
             if ours != expected && !(ours.is_empty() && is_excused) {
-                found.push(format!("{name:?} with {claims}: ours {ours:?}, Consul {expected:?}"));
+                found.push(format!("{name:?} with {claims}: Proconsul {ours:?}, Consul {expected:?}"));
             }
         }
     }
     for (index, case) in corpus.tokens.iter().enumerate() {
         let (ours, expected) = (ours.tokens[index], consul.tokens[index]);
         if ours != expected && (ours || case["is_odd"] != true) {
-            found.push(format!("{case}: ours {ours}, Consul {expected}"));
+            found.push(format!("{case}: Proconsul {ours}, Consul {expected}"));
         }
     }
     found
@@ -131,7 +131,8 @@ fn assert_no_differences(corpus: &Corpus, consul: &Decisions) {
 #[test]
 fn never_more_permissive_than_recorded_consul() {
     let (corpus, consul) = parse_recording(&fs::read_to_string(sample_path()).unwrap());
-    // The sample is only useful if many cases have both outcomes.
+    // The sample is only useful if it has enough selectors with mixed results, rejected selectors
+    // and valid tokens.
     let is_discriminating = |matches: &&String| matches.contains('0') && matches.contains('1');
     assert!(consul.selectors.iter().filter(is_discriminating).count() >= 100);
     assert!(consul.selectors.iter().filter(|matches| matches.is_empty()).count() >= 30);
@@ -142,7 +143,7 @@ fn never_more_permissive_than_recorded_consul() {
 #[test]
 fn never_more_permissive_than_live_consul() {
     let Some(binary) = env::var_os("CONSUL_ORACLE").map(PathBuf::from) else {
-        return print_notice("skipped: no oracle");
+        return print_notice("skipped: CONSUL_ORACLE is not set");
     };
     let seed =
         env::var("LOGINS_SEED").map_or_else(|_| Random::fresh_seed(), |s| s.parse().unwrap());

@@ -81,7 +81,7 @@ fn container_entrypoint_honors_consul_image_variables() {
     assert_eq!(agent_self["Meta"]["via"], "variable");
     assert!(data.join("raft").is_dir() && !scratch.path("elsewhere").exists());
 
-    // Other subcommands, bare flags and other programs.
+    // The entrypoint also runs other subcommands, bare flags and other programs.
     for (arguments, expected) in
         [(&["version"][..], "Consul v"), (&["-version"], "Consul v"), (&["echo", "x"], "x\n")]
     {
@@ -116,7 +116,7 @@ fn dashboard_uses_only_exported_metrics() {
         let response = west.agent.request("GET", "/v1/agent/metrics?format=prometheus", "")?;
         let is_exported = |name: &&String| response.body.contains(&format!("\n{name}{{"));
         match metrics.iter().find(|name| !is_exported(name)) {
-            Some(name) => Err(format!("{name} is not among\n{}", response.body)),
+            Some(name) => Err(format!("{name} is missing from the exported metrics:\n{}", response.body)),
             None => Ok(()),
         }
     });

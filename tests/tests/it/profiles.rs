@@ -73,7 +73,8 @@ fn cpu_profile_stops_when_client_disconnects() {
         };
         poll::until(WAIT_TIMEOUT, check).unwrap();
     };
-    // The profile request has started once it is counted along with this one.
+    // The profile request has started once the dump counts two `/debug/pprof/` requests: that one
+    // and this poll.
     wait_for("/debug/pprof/goroutine?debug=1", 200, "HTTP connections;GET /debug/pprof/ 2\n");
     let short = "/debug/pprof/profile?seconds=0.01";
     let rejected = get(short);

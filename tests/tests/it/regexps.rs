@@ -20,7 +20,7 @@ const SUBJECTS_PER_OUTCOME: usize = 3;
 
 /// Alphabet of the subjects. It excludes `/` and `.`, which would alter a request path.
 const LETTERS: &str = "aaabbbcAkKé\u{212a}α٣12_-,&[]{} \n";
-// The lists below are separated by spaces.
+// The items of each list below are separated by spaces.
 const ATOMS: &str = r"a a a b b c A k é α 1 - & _ , . . ^ $ \w \W \d \D \s \S \b \B \A \z \n \- \[ \pL \PL \p{Lu} \p{^Greek} \pN \x61 \x{e9} \141 \Qa-\E \Q[\E \< { } ] {,2} {01} (?i) (?s) (?m) (?U) (?-i)";
 const MEMBERS: &str = r"a b c k A é a-c A-Z 0-9 - - ] [ ^ && ~~ -- \w \d \s \W \S \pL \P{Ll} [:alpha:] [:^digit:] [:punct:] \n \] \x61-\x63 +--";
 const OPENINGS: &str = "( ( ( (?: (?i: (?s-i: (?U: (?P<n> (?<m>";
@@ -111,7 +111,7 @@ fn results(consul: &Agent, pattern: &str, subjects: &[String]) -> Value {
 fn record() {
     let oracle = PathBuf::from(std::env::var_os("CONSUL_ORACLE").expect("CONSUL_ORACLE"));
     let scratch = Scratch::new("regexps").unwrap();
-    // Subjects containing a newline are used in request paths.
+    // The filter is disabled because subjects that contain a newline are used in request paths.
     let extra_hcl = "disable_http_unprintable_char_filter = true".to_owned();
     let plan = AgentSpec { extra_hcl, ..AgentSpec::new(&oracle, "oracle", "dc1") };
     let consul = Agent::start(&scratch, plan).unwrap();

@@ -110,7 +110,8 @@ struct Sample {
     dir: PathBuf,
     /// Recorded responses, keyed by cluster and path, such as `a /v1/catalog/nodes`.
     responses: Value,
-    /// `null` for format 1.
+    /// Contents of `setup.json`: agent settings, tokens, held locks and a login JWT. It is `null`
+    /// for format 1.
     setup: Value,
 }
 

@@ -1,5 +1,5 @@
-//! Backward compatibility: everything that a release offered must still exist.
-//! `tests/data/surface/README.md` describes the recordings.
+//! Backward compatibility: the surface of each release (its commands, flags, settings, routes and
+//! response fields) must still exist. `tests/data/surface/README.md` describes the recordings.
 
 mod corpus;
 mod declared;
@@ -38,7 +38,7 @@ fn no_released_surface_is_removed() {
     let current = observe(&consul(), &project::root(), &promised.without(&withdrawn));
     let removed = promised.without(&current);
     let (broken, stale) = (removed.without(&withdrawn), withdrawn.without(&removed));
-    assert!(broken.is_empty(), "a release offered these, and this build does not:\n{broken}");
+    assert!(broken.is_empty(), "this build lacks features that an earlier release offered:\n{broken}");
     assert!(stale.is_empty(), "remove these from withdrawn.tsv:\n{stale}");
 }
 

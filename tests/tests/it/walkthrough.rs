@@ -10,7 +10,7 @@ use product_tests::walkthrough::{self, Failure, Outcome, Settings};
 
 fn page() -> String {
     std::fs::read_to_string(project::root().join("docs/start/walkthrough.md"))
-        .expect("the walkthrough")
+        .expect("the walkthrough should be readable")
 }
 
 fn run_page(

@@ -10,7 +10,7 @@ use crate::step;
 /// One test binary.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Suite {
-    /// The package's folder below the root, such as `crates/pure/model`.
+    /// The package directory relative to the workspace root, such as `crates/pure/model`.
     pub(super) package: String,
     /// `lib`, or the name of the binary or integration test.
     pub(super) target: String,
@@ -19,7 +19,7 @@ pub(super) struct Suite {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Artifacts {
-    /// Has failpoints, because the dev-dependencies of `raft` enable them.
+    /// The `consul` binary. It has failpoints, because the dev-dependencies of `raft` enable them.
     pub(super) consul: PathBuf,
     pub(super) suites: Vec<Suite>,
 }
@@ -52,7 +52,7 @@ fn artifacts(messages: &str, root: &Path) -> Result<Artifacts, String> {
             consul = Some(executable);
         }
     }
-    Ok(Artifacts { consul: consul.ok_or("cargo built no consul binary")?, suites })
+    Ok(Artifacts { consul: consul.ok_or("cargo did not build the consul binary")?, suites })
 }
 
 #[cfg(test)]

@@ -22,13 +22,15 @@ pub(super) fn check(root: &Path, suites: &[Suite]) -> Result<usize, String> {
     match missing(sources.map(|file| (&*file.path, &*file.text)), &listings).as_slice() {
         [] => Ok(listings.values().map(|listing| listed(listing).count()).sum()),
         missing => Err(format!(
-            "{}\n\nThese tests are in no test binary; check their `cfg` and `mod` lines.",
+            "{}\n\nThese tests are not compiled into any test binary; check their `cfg` and \
+             `mod` lines.",
             missing.join("\n")
         )),
     }
 }
 
-/// `path: name` of each test in `sources` (path and text) that its package's listing lacks.
+/// Returns `path: name` for each test in `sources` (pairs of path and text) that is missing from
+/// its package's listing.
 fn missing<'a>(
     sources: impl Iterator<Item = (&'a str, &'a str)>,
     listings: &BTreeMap<&str, String>,
@@ -51,12 +53,12 @@ fn missing<'a>(
     missing
 }
 
-/// Function names in the output of `--list`.
+/// Yields the test function names in the output of `--list`.
 fn listed(listing: &str) -> impl Iterator<Item = &str> {
     listing.lines().filter_map(|line| line.strip_suffix(": test")?.rsplit("::").next())
 }
 
-/// Names of the functions with a test attribute. Those that a macro names (`fn $name`) are skipped.
+/// Yields the names of functions with a test attribute, except macro-generated names (`fn $name`).
 fn declared(code: &str) -> impl Iterator<Item = &str> {
     let attributes = code.match_indices("#[test]").chain(code.match_indices("#[tokio::test"));
     attributes.filter_map(|(at, _)| {

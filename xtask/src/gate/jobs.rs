@@ -18,8 +18,8 @@ pub(super) enum Selection {
     Full { browser: bool, clients: bool },
 }
 
-/// Binaries that `--quick` leaves out, slowest first: they start first, so that the last jobs of a
-/// run are short.
+/// Test binaries that `--quick` skips, slowest first. A full run starts them first, so that it ends
+/// with short jobs.
 const SLOW: &[&str] = &[
     "tests hostile",
     "tests it",
@@ -37,12 +37,12 @@ fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
 
-/// Number of jobs that run at once.
+/// Returns the number of jobs that run at once.
 pub(super) fn concurrency() -> usize {
     (cores() + 1).min(6)
 }
 
-/// The jobs in the order in which they start, and the names of those that are left out.
+/// Returns the jobs in start order, and the names of the skipped ones.
 pub(super) fn plan(
     root: &Path,
     artifacts: &Artifacts,
@@ -83,7 +83,8 @@ pub(super) fn plan(
     Ok((jobs, skipped))
 }
 
-/// Runs a test binary in the directory and environment that cargo would give it.
+/// Builds the job that runs a test binary with the directory and environment that cargo would give
+/// it.
 fn job(root: &Path, Suite { package, target, executable }: &Suite) -> Job {
     let folder = root.join(package);
     let mut command = Command::new(executable);

@@ -3,11 +3,11 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// The record of one job.
+/// A file that records the build with which a job last passed.
 #[derive(Debug)]
 pub(super) struct Stamp {
     file: PathBuf,
-    /// The program and its modification time; `None` if that is unknown.
+    /// The program's path and modification time; `None` if the time cannot be read.
     build: Option<String>,
 }
 
@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pass_counts_until_the_binary_changes_or_fails() {
+    fn pass_is_valid_until_binary_changes_or_fails() {
         let scratch = Scratch::new("stamp").unwrap();
         let program = scratch.write("program", "").unwrap();
         let stamp = || Stamp::of(scratch.path("stamp"), &Command::new(&program));

@@ -26,7 +26,7 @@ impl Job {
     }
 }
 
-/// A job that has ended.
+/// The result of a finished job.
 #[derive(Debug)]
 pub(super) struct Outcome {
     pub(super) name: String,
@@ -84,7 +84,7 @@ mod tests {
         let folder = scratch.dir();
         assert!(Command::new("mkfifo").arg(folder.join("pipe")).status().unwrap().success());
         let jobs = vec![
-            // Neither of these two ends unless the other runs at the same time.
+            // The reader and the writer block on the FIFO unless they run concurrently.
             shell("reader", "cat pipe", folder),
             shell("writer", "echo through >pipe", folder),
             shell("failing", "echo cause >&2; exit 3", folder),

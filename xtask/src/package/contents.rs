@@ -58,7 +58,7 @@ impl Contents {
         for (source, installed, unpacked) in FILES {
             contents.add(installed, unpacked, 0o644, &read(root, source)?);
         }
-        // Debian Policy 12.7.
+        // Debian Policy 12.7 requires a compressed changelog.
         let changelog = tarball::gzip(&read(root, "CHANGELOG.md")?)
             .map_err(|e| format!("cannot compress the changelog: {e}"))?;
         let path = "usr/share/doc/proconsul/changelog.gz";
@@ -82,7 +82,8 @@ pub(super) fn read(root: &Path, name: &str) -> Result<Vec<u8>, String> {
     std::fs::read(root.join(name)).map_err(|e| format!("{name}: {e}"))
 }
 
-/// Lists `directory` recursively. Paths are relative to `root`, and sorted for reproducibility.
+/// Lists the Markdown and PNG files under `directory`, recursively. Paths are relative to `root`,
+/// and sorted for reproducibility.
 fn files_below(root: &Path, directory: &str) -> Result<Vec<String>, String> {
     let failed = |e: std::io::Error| format!("{directory}: {e}");
     let mut files = Vec::new();

@@ -32,7 +32,7 @@ Description: service discovery and cluster peering, a drop-in consul
  Consul @COMPATIBLE@.
 ";
 
-/// The package's file name.
+/// Returns the package's file name.
 pub(super) fn name(release: &Release) -> String {
     format!("proconsul_{}_{}.deb", release.version, release.executable.debian_architecture)
 }

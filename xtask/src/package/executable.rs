@@ -51,7 +51,7 @@ impl Executable {
                 Ok(format!("libc6 (>= {})", numbers.join(".")))
             }
             "GCC" => Ok("libgcc-s1".to_owned()),
-            other => Err(format!("it needs {other}, and no Debian package is known for that")),
+            other => Err(format!("the binary needs {other}, for which no Debian package is known")),
         };
         self.symbol_versions.iter().map(package).collect()
     }

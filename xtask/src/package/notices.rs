@@ -27,7 +27,7 @@ pub(super) fn collect(machine: &str) -> Result<String, String> {
         return Err(String::from_utf8_lossy(&output.stderr).trim().to_owned());
     }
     let metadata = serde_json::from_slice(&output.stdout)
-        .map_err(|e| format!("cargo metadata gave no JSON: {e}"))?;
+        .map_err(|e| format!("cargo metadata returned invalid JSON: {e}"))?;
     let apache = super::contents::read(&root(), "LICENSE")?;
     let packages = linked(&metadata, "consul").into_iter().map(Package::read);
     let packages = packages.collect::<Result<Vec<_>, String>>()?;
@@ -94,8 +94,9 @@ impl Package {
     }
 }
 
-/// The notices of all packages. One that was published without a licence file gets those of a
-/// package from the same repository, or the Apache licence if it offers that.
+/// Collects the licence texts of all packages. A package published without a licence file uses
+/// those of a package with the same repository and licence, or else the Apache licence if its SPDX
+/// expression allows that.
 fn texts(packages: &[Package], apache: &str) -> Result<Texts, String> {
     let mut texts = Texts::new();
     for package in packages {
@@ -113,7 +114,7 @@ fn texts(packages: &[Package], apache: &str) -> Result<Texts, String> {
                 return Err(format!("{name} {version} ({licence}) has no licence text to ship"));
             }
         };
-        // Section 3.2(a) of that licence.
+        // Section 3.2(a) of the MPL 2.0 requires stating where the source code is available.
         if licence.contains("MPL-2.0") {
             notices.push(format!(
                 "This package is used unmodified. Its source code is available under the Mozilla \

@@ -32,7 +32,7 @@ pub(super) fn write(members: &[Member], date: u64) -> io::Result<Vec<u8>> {
     let mut folders = BTreeSet::new();
     for member in sorted {
         let mut parents: Vec<&Path> = Path::new(&member.path).ancestors().skip(1).collect();
-        // The last one is the root itself.
+        // The last ancestor is the empty path, which needs no entry.
         parents.pop();
         for folder in parents.into_iter().rev().filter(|folder| folders.insert(folder.to_owned())) {
             add(&mut archive, folder, EntryType::Directory, 0o755, &[], date)?;

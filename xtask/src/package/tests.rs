@@ -1,4 +1,4 @@
-//! Both archives, read back as dpkg and tar read them.
+//! Tests both archives by reading them back as dpkg and tar would.
 
 use std::collections::BTreeMap;
 use std::io::Read;

@@ -73,7 +73,7 @@ fn unresolved(comment: &Comment, files: &[SourceFile]) -> Vec<(usize, String)> {
     found
 }
 
-/// The words of a text without the punctuation around them, each with its offset.
+/// Yields the words of `text` without surrounding punctuation, each with its byte offset.
 fn words(text: &str) -> impl Iterator<Item = (usize, &str)> {
     let mut from = 0;
     text.split_whitespace().filter_map(move |word| {
@@ -109,8 +109,8 @@ fn has_row(files: &[SourceFile], traps: &str, id: &str) -> bool {
     file_text(files, traps).is_some_and(|text| text.lines().any(|line| line.starts_with(&row)))
 }
 
-/// Returns the problem with a cited page, if any. A heading may follow after `#`, or in quotes in
-/// `rest`, which starts with the word.
+/// Returns an error message if the cited page or heading does not exist. The heading may follow `#`
+/// in `word`, or appear in quotes in `rest`, the comment text from `word` onward.
 fn page(word: &str, rest: &str, files: &[SourceFile]) -> Option<String> {
     let (path, anchor) = word.split_once('#').map_or((word, None), |(path, a)| (path, Some(a)));
     let Some(text) = file_text(files, path) else {

@@ -23,7 +23,7 @@ pub(super) fn check(files: &[SourceFile], exempt: &[&str]) -> Vec<Finding> {
                 Some(at) => used[at] = true,
                 None => findings.push(Finding::new(
                     format!("{}:{number}", file.path),
-                    format!("a comment goes beyond column {MAX_COLUMNS}: wrap it"),
+                    format!("comment exceeds {MAX_COLUMNS} columns: wrap it"),
                 )),
             }
         }
@@ -35,7 +35,8 @@ pub(super) fn check(files: &[SourceFile], exempt: &[&str]) -> Vec<Finding> {
     findings
 }
 
-/// One long word, such as an address, cannot be wrapped.
+/// Returns `true` if the line is too long and can be wrapped. A single long word, such as a URL,
+/// cannot.
 fn is_too_wide(line: &str) -> bool {
     line.chars().count() > MAX_COLUMNS && line.split_whitespace().count() > 2
 }

@@ -12,7 +12,7 @@ pub(super) struct Comment {
 }
 
 impl Comment {
-    /// The line, from 1, of a byte offset in the text.
+    /// Returns the 1-based source line of a byte offset in the text.
     pub(super) fn line_of(&self, offset: usize) -> usize {
         self.line + self.text.bytes().take(offset).filter(|&b| b == b'\n').count()
     }

@@ -7,7 +7,7 @@ use super::Finding;
 use super::files::SourceFile;
 use super::mask::{mask, without_tests};
 
-/// Module → the modules it imports.
+/// Maps each module to the modules that it imports.
 type Imports = BTreeMap<String, BTreeSet<String>>;
 
 /// Modules whose direct submodules are checked like the top-level modules of a crate.
@@ -57,7 +57,8 @@ fn imports(sources: &[(&str, String)]) -> Imports {
     imports
 }
 
-/// The top-level module of a file below `src/`; `None` for the crate root and for other binaries.
+/// Returns the top-level module of a file under `src/`, or `None` for the crate root and other
+/// binaries.
 fn module_of(path: &str) -> Option<String> {
     let first = path.split('/').next()?.trim_end_matches(".rs");
     (!["lib", "main", "bin"].contains(&first)).then(|| first.to_owned())
@@ -87,8 +88,8 @@ fn reexports(root: &str, modules: &BTreeSet<String>) -> BTreeMap<String, String>
     names
 }
 
-/// First path segments below the crate root that the code names, by `crate::` or by enough
-/// `super::`.
+/// Returns the first segment of each path that starts at the crate root, through `crate::` or
+/// `depth` times `super::`.
 fn names_from_root(text: &str, depth: usize) -> BTreeSet<String> {
     let super_prefix = "super::".repeat(depth);
     let mut names = BTreeSet::new();
@@ -104,7 +105,7 @@ fn names_from_root(text: &str, depth: usize) -> BTreeSet<String> {
     names
 }
 
-/// The first segment of a path, or of each path in a `{…}` group.
+/// Returns the first segment of a path, or of each path in a `{…}` group.
 fn heads(tree: &str) -> Vec<String> {
     let Some(group) = tree.strip_prefix('{') else {
         return vec![tree.chars().take_while(|c| is_word(*c)).collect()];

@@ -22,7 +22,7 @@ fn check_document(files: &[SourceFile], path: &str) -> Vec<Finding> {
         if !CLASSES.iter().any(|known| class.starts_with(known)) {
             findings.push(Finding::new(
                 &location,
-                format!("class `{class}` is none of {}", CLASSES.join(", ")),
+                format!("class `{class}` is not one of {}", CLASSES.join(", ")),
             ));
         }
         let names: Vec<&str> = test.split('`').skip(1).step_by(2).collect();
@@ -48,8 +48,8 @@ fn row(line: &str) -> Option<(&str, &str)> {
     (!heading).then_some((class, test))
 }
 
-/// A test is named by its function, with the crate and modules before it, or by a section of the
-/// walkthrough.
+/// Returns `true` if `name` identifies an existing test: `crate::module::function`, or a section of
+/// the walkthrough.
 fn test_exists(files: &[SourceFile], name: &str) -> bool {
     match name.split_once('#') {
         Some((WALKTHROUGH, section)) => {

@@ -7,7 +7,7 @@ use std::process::Command;
 /// One text file of the project.
 #[derive(Debug, Clone)]
 pub(crate) struct SourceFile {
-    /// Path below the root, with `/`.
+    /// Path relative to the workspace root, with `/` as the separator.
     pub(crate) path: String,
     pub(crate) text: String,
 }

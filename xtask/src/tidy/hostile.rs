@@ -29,7 +29,7 @@ pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
             named.insert(test);
         }
         if defence.is_empty() || failure.is_empty() {
-            finding("lacks the defense, or the test's failure without it".to_owned());
+            finding("lacks the defense, or a description of how the test fails without it".to_owned());
         }
         for name in crates(defence) {
             let directory = format!("/{name}/src/");
@@ -51,7 +51,7 @@ pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
     findings
 }
 
-/// The cells of a row after its first one; `None` for headings and other lines.
+/// Returns the test, defense and failure cells of a row, or `None` for headers and other lines.
 fn row(line: &str) -> Option<[&str; 3]> {
     let cells: Vec<&str> =
         line.trim().strip_prefix('|')?.strip_suffix('|')?.split(" | ").map(str::trim).collect();
@@ -69,7 +69,7 @@ fn quoted(cell: &str) -> impl Iterator<Item = &str> {
     cell.split('`').skip(1).step_by(2)
 }
 
-/// Names of the functions below `#[test]` or `#[tokio::test…]`.
+/// Returns the names of functions marked `#[test]` or `#[tokio::test…]`.
 fn tests(text: &str) -> Vec<&str> {
     let (mut names, mut is_test) = (Vec::new(), false);
     for line in text.lines().map(str::trim) {

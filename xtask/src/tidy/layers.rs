@@ -3,7 +3,8 @@
 use super::Finding;
 use super::files::SourceFile;
 
-/// Each of our packages, lowest layer first, with those that it may name under `[dependencies]`.
+/// The workspace packages, lowest layer first, each with those that it may list under
+/// `[dependencies]`.
 const LAYERS: &[(&str, &[&str])] = &[
     ("base2histogram", &[]),
     ("syntax", &[]),
@@ -136,7 +137,8 @@ pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
             let is_workspace_crate = LAYERS.iter().any(|(known, _)| *known == name);
             if is_workspace_crate && !allowed.contains(&name) {
                 let text = format!(
-                    "{} may not import {name}: imports point to a lower layer only",
+                    "{} may not depend on {name}: crates may depend only on their listed lower \
+                     layers",
                     manifest.name
                 );
                 findings.push(Finding::new(format!("{}:{line}", file.path), text));
@@ -164,7 +166,7 @@ fn read(text: &str) -> Manifest<'_> {
     manifest
 }
 
-/// The packages below `crates/pure/`.
+/// Returns the names of the packages under `crates/pure/`.
 pub(super) fn pure_packages(files: &[SourceFile]) -> Vec<&str> {
     let pure =
         |f: &&SourceFile| f.path.starts_with("crates/pure/") && f.path.ends_with("/Cargo.toml");
@@ -181,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn an_import_of_a_higher_layer_is_found() {
+    fn reports_dependency_on_higher_layer() {
         let text = "[package]\nname = \"model\"\n\n[dependencies]\nsyntax.workspace = true\nstate = { path = \"x\" }\nserde.workspace = true\n";
         assert_eq!(findings(text), ["crates/pure/x/Cargo.toml:6"]);
     }
@@ -202,7 +204,7 @@ mod tests {
         for (at, (name, imports)) in LAYERS.iter().enumerate() {
             for import in *imports {
                 let lower = LAYERS[..at].iter().any(|(known, _)| known == import);
-                assert!(lower, "{name} imports {import}, which stands above it");
+                assert!(lower, "{name} depends on {import}, which is not in a lower layer");
             }
         }
     }

@@ -40,7 +40,7 @@ impl fmt::Display for Summary {
     }
 }
 
-/// The value that `percent` of the sorted values do not exceed.
+/// Returns the nearest-rank percentile of the sorted values, or 0 if there are none.
 pub(super) fn percentile(sorted: &[usize], percent: usize) -> usize {
     let rank = (sorted.len() * percent).div_ceil(100).max(1) - 1;
     sorted.get(rank).copied().unwrap_or(0)

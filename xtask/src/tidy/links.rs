@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use super::Finding;
 use super::files::SourceFile;
 
-/// `exists` tests a path below the root. It covers targets that are not text files.
+/// Reports broken links. `exists` tests a path relative to the workspace root, for targets that are
+/// not text files.
 pub(super) fn check(files: &[SourceFile], exists: impl Fn(&str) -> bool) -> Vec<Finding> {
     let mut findings = Vec::new();
     for file in files.iter().filter(|file| file.path.ends_with(".md")) {
@@ -31,7 +32,7 @@ fn resolve(
     let (target, anchor) = link.split_once('#').unwrap_or((link, ""));
     let path = match target {
         "" => from.path.clone(),
-        _ => join(&from.path, target).ok_or("it leaves the repository")?,
+        _ => join(&from.path, target).ok_or("it points outside the repository")?,
     };
     match files.iter().find(|file| file.path == path) {
         None if !exists(&path) => Err("no such file"),
@@ -121,7 +122,7 @@ mod tests {
             ("#gone", "no such heading"),
             ("../../README.md#code", "no such heading"),
             ("../../README.md#twice-2", "no such heading"),
-            ("../../../README.md", "it leaves the repository"),
+            ("../../../README.md", "it points outside the repository"),
         ] {
             let expected = format!("docs/guides/a.md:2: broken link `{link}`: {problem}");
             assert_eq!(findings(&format!("[a](#a), [b]({link})")), [expected]);

@@ -18,7 +18,7 @@ const HOSTS: [&str; 7] = [
 
 pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
     let mut findings = Vec::new();
-    // Cargo writes the lock file, and with it the registry's name.
+    // Cargo generates the lock file and records the registry's URL in it.
     for file in files.iter().filter(|f| f.path != "Cargo.lock") {
         for (number, line) in file.text.lines().enumerate() {
             let location = || format!("{}:{}", file.path, number + 1);

@@ -1,5 +1,5 @@
-//! Rust source with comments and literals blanked out, so that the other rules can search code
-//! without reading prose. Lengths and line breaks stay as they were.
+//! Blanks out comments and literals in Rust source, so that other rules search only code. Byte
+//! offsets and line breaks are preserved.
 
 /// Blanks comments, strings and character literals.
 pub(crate) fn mask(source: &str) -> String {
@@ -99,7 +99,7 @@ fn char_end(bytes: &[u8], at: usize) -> Option<usize> {
     (text.chars().count() == 1).then_some(at + 1 + close + 1)
 }
 
-/// The byte ranges of items under `#[cfg(test)]`, in masked source.
+/// Returns the byte ranges of items under `#[cfg(test)]` in masked source.
 pub(super) fn test_ranges(masked: &str) -> Vec<std::ops::Range<usize>> {
     let mut ranges = Vec::new();
     let mut from = 0;
@@ -112,7 +112,8 @@ pub(super) fn test_ranges(masked: &str) -> Vec<std::ops::Range<usize>> {
     ranges
 }
 
-/// Masked source without the items under `#[cfg(test)]`; lengths and line breaks stay.
+/// Blanks out the items under `#[cfg(test)]` in masked source, preserving byte offsets and line
+/// breaks.
 pub(super) fn without_tests(masked: &str) -> String {
     let mut bytes = masked.as_bytes().to_vec();
     for range in test_ranges(masked) {
@@ -121,8 +122,8 @@ pub(super) fn without_tests(masked: &str) -> String {
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
-/// The end of the item that begins at `start`: its closing brace, or its semicolon if that comes
-/// first.
+/// Returns the offset just past the item that begins at `start`: after its closing brace, or its
+/// semicolon if that comes first.
 pub(super) fn item_end(masked: &str, start: usize) -> usize {
     let mut depth = 0usize;
     for (offset, byte) in masked.bytes().enumerate().skip(start) {
@@ -141,7 +142,7 @@ pub(super) fn item_end(masked: &str, start: usize) -> usize {
     masked.len()
 }
 
-/// The line, from 1, of a byte offset.
+/// Returns the 1-based line number of a byte offset.
 pub(super) fn line_of(text: &str, offset: usize) -> usize {
     text.bytes().take(offset).filter(|&b| b == b'\n').count() + 1
 }

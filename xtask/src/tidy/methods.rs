@@ -26,7 +26,8 @@ struct Block<'a> {
 struct Definitions<'a>(BTreeMap<&'a str, Vec<&'a str>>);
 
 impl<'a> Definitions<'a> {
-    /// The defining file and the name. Of several definitions, the one nearest to `path` is taken.
+    /// Returns the file that defines `name`, and the name. If several do, picks the one nearest to
+    /// `path`.
     fn resolve(&self, name: &'a str, path: &str) -> Option<(&'a str, &'a str)> {
         let segments = |path| str::trim_end_matches(path, ".rs").split('/');
         let nearness = |file: &&&'a str| {
@@ -54,7 +55,7 @@ pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
         .collect()
 }
 
-/// The number of methods of each type, by defining file and name.
+/// Returns the number of methods of each type, keyed by defining file and name.
 fn count<'a>(sources: &'a [(&'a str, String)]) -> BTreeMap<(&'a str, &'a str), usize> {
     let (mut types, mut traits) = (Definitions::default(), Definitions::default());
     let mut blocks = Vec::new();
@@ -94,7 +95,8 @@ fn count<'a>(sources: &'a [(&'a str, String)]) -> BTreeMap<(&'a str, &'a str), u
     counts
 }
 
-/// The text after `keyword` for each item that it starts. `impl Trait` in a type is not an item.
+/// Yields the text after `keyword` for each item that starts with it. `impl Trait` in type position
+/// is not an item.
 fn items<'a>(text: &'a str, keyword: &'a str) -> impl Iterator<Item = &'a str> {
     text.match_indices(keyword).filter_map(move |(at, _)| {
         let (before, rest) = (&text[..at], &text[at + keyword.len()..]);
@@ -130,7 +132,7 @@ fn skip_generics(header: &str) -> &str {
     ""
 }
 
-/// The last segment of the path with which `text` starts: `B` for `a::B<C>`.
+/// Returns the last segment of the path at the start of `text`: `B` for `a::B<C>`.
 fn last_segment(text: &str) -> &str {
     let is_in_path = |c: char| c.is_alphanumeric() || matches!(c, '_' | ':');
     let path = text.trim_start().split(|c| !is_in_path(c)).next().unwrap_or_default();
@@ -156,7 +158,7 @@ fn methods(text: &str) -> usize {
 mod tests {
     use super::*;
 
-    /// An item with this header and `count` methods.
+    /// Returns the source of an item with this header and `count` methods.
     fn block(header: &str, count: usize) -> String {
         let method = "    fn f(\n        _: fn(u8),\n    ) -> impl Sized { fn nested() {} }\n";
         format!("{header} {{\n{}}}\n", method.repeat(count))

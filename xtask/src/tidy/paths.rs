@@ -1,4 +1,4 @@
-//! Every path that ARCHITECTURE.md names in backquotes exists.
+//! Checks that every path in a code span of ARCHITECTURE.md exists.
 
 use super::Finding;
 use super::files::SourceFile;
@@ -24,7 +24,7 @@ pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
     findings
 }
 
-/// The texts between single backquotes, outside fenced blocks, each with its offset.
+/// Returns the inline code spans outside fenced blocks, each with its byte offset.
 fn quoted(text: &str) -> Vec<(usize, &str)> {
     let mut found = Vec::new();
     let (mut offset, mut fenced) = (0, false);

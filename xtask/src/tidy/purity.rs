@@ -12,10 +12,10 @@ use super::layers::pure_packages;
 const BANNED: [&str; 8] =
     ["tokio", "hyper", "tonic", "rcgen", "aws-lc-rs", "aws-lc-sys", "rand", "getrandom"];
 
-/// Pure crates that may link a banned package after all: (crate, package, reason).
+/// Exemptions that allow a pure crate to link a banned package: (crate, package, reason).
 const EXEMPT: &[(&str, &str, &str)] = &[
     ("dns", "rand", "hickory-proto links it for message IDs, which dns never generates"),
-    ("dns", "getrandom", "linked by that rand"),
+    ("dns", "getrandom", "a dependency of rand"),
 ];
 
 pub(super) fn check(root: &Path, files: &[SourceFile]) -> Result<Vec<Finding>, String> {
@@ -26,7 +26,7 @@ pub(super) fn check(root: &Path, files: &[SourceFile]) -> Result<Vec<Finding>, S
     Ok(findings)
 }
 
-/// The names and versions of all packages that `package` links, one a line.
+/// Returns the names and versions of all packages that `package` links, one per line.
 fn tree(root: &Path, package: &str) -> Result<String, String> {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let output = Command::new(cargo)

@@ -1,4 +1,4 @@
-//! Tests do not sleep: they poll with a deadline, or run in virtual time.
+//! Rejects sleeps in tests, which must poll with a deadline or use virtual time.
 
 use super::Finding;
 use super::files::SourceFile;

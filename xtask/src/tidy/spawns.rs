@@ -4,7 +4,7 @@ use super::Finding;
 use super::files::SourceFile;
 use super::mask::{line_of, mask, without_tests};
 
-/// Files that may call it, each with its reason.
+/// Files that may call `tokio::spawn`, each with its reason.
 const ALLOWED: &[(&str, &str)] = &[
     ("crates/shell/raft/src/rt.rs", "the runtime wrapper; callers keep the handle or a task set"),
     ("crates/shell/cli/src/client/request.rs", "a command's own runtime ends with the command"),
@@ -21,7 +21,7 @@ pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
             let location = format!("{}:{}", file.path, line_of(&code, at));
             findings.push(Finding::new(
                 location,
-                "spawn in a task set that drains, or through `raft::rt`",
+                "bare tokio::spawn: use a task set that is joined, or `raft::rt`",
             ));
         }
     }

@@ -36,7 +36,7 @@ pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
 }
 
 impl Page {
-    /// The page whose ids begin with this letter.
+    /// Returns the page whose trap IDs begin with `letter`.
     pub(super) fn of(letter: char) -> Option<&'static Self> {
         PAGES.iter().find(|page| page.row_counts.iter().any(|(known, _)| *known == letter))
     }
@@ -65,7 +65,7 @@ impl Page {
         let Row { location, id, class, tests } = row;
         let mut finding = |text| findings.push(Finding::new(location, text));
         if !CLASSES.iter().any(|known| class == known || class.starts_with(&format!("{known} "))) {
-            finding(format!("class `{class}` is none of {}", CLASSES.join(", ")));
+            finding(format!("class `{class}` is not one of {}", CLASSES.join(", ")));
         }
         if *class == "test" && tests.is_empty() {
             finding(format!("{id} names no test"));
@@ -176,7 +176,7 @@ mod tests {
             ("", "has 0 rows for T-1"),
             ("| T-2 | x | later: mesh | |", "has 2 rows for T-2"),
             ("| T-1 | x | test | by eye |", "names no test"),
-            ("| T-1 | x | fine | |", "class `fine` is none of"),
+            ("| T-1 | x | fine | |", "class `fine` is not one of"),
             ("| T-1 | x | test | `peering::rules::lost` |", "does not exist"),
             ("| T-1 | x | test | `peering::flow::frames_are_read` |", "does not exist"),
             ("| T-1 | x | test | `state::rules::frames_are_read` |", "does not exist"),
@@ -190,7 +190,7 @@ mod tests {
         let test = "`peering::rules::frames_are_read`";
         let found = findings(&PAGES[1], &format!("| A-1 | x | test | {test} |"));
         assert_eq!(found, [format!("{test} does not name acl/A-1 in a comment")]);
-        assert_eq!(check(&[]).len(), PAGES.len(), "each must be there");
+        assert_eq!(check(&[]).len(), PAGES.len(), "each missing page is reported");
     }
 
     #[test]

@@ -203,8 +203,9 @@ impl AwsIamSettings {
                 "expected {SERVER_ID_HEADER} to be the method's ServerIDHeaderValue"
             ));
         }
-        // Anyone could have added an unsigned header. With two `SignedHeaders` lists, AWS might
-        // verify the other one.
+        // The header must be signed, because anyone could have added an unsigned one. Multiple
+        // `SignedHeaders` lists are rejected, because AWS might verify a different list from the
+        // one checked here.
         let authorization = single_header(headers, "Authorization").unwrap_or_default();
         let lists: Vec<&str> = authorization.split("SignedHeaders=").skip(1).collect();
         let signed = match lists[..] {
@@ -318,7 +319,7 @@ fn is_aws_host(service: &str, host: &str) -> bool {
 }
 
 fn decode(name: &str, text: &str) -> Result<String, String> {
-    let bytes = STANDARD.decode(text).map_err(|_| format!("{name} is not base64"))?;
+    let bytes = STANDARD.decode(text).map_err(|_| format!("{name} is not valid base64"))?;
     String::from_utf8(bytes).map_err(|_| format!("{name} is not valid UTF-8"))
 }
 
@@ -353,7 +354,7 @@ fn check_form(name: &str, body: &str, actions: &[&str]) -> Result<(), String> {
             (key, value) => return unexpected(&format!("{key}=[{}]", model::sanitize_name(value))),
         }
     }
-    if action.is_empty() { Err(format!("{name} error: no Action")) } else { Ok(()) }
+    if action.is_empty() { Err(format!("{name} error: missing Action parameter")) } else { Ok(()) }
 }
 
 #[cfg(test)]

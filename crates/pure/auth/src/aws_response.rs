@@ -1,7 +1,8 @@
-//! The XML responses of AWS STS and IAM.
+//! Parsing of the XML responses of AWS STS and IAM.
 //!
-//! A client controls parts of them, such as its IAM path and its tags. Values are therefore taken
-//! only from their place in a well-formed document with the expected root (CVE-2020-16250).
+//! The client controls parts of a response, such as its IAM path and tags. Values are therefore
+//! read only from their expected position in a well-formed document with the expected root element
+//! (CVE-2020-16250).
 
 use std::collections::BTreeMap;
 
@@ -9,8 +10,8 @@ use roxmltree::{Document, Node};
 
 use model::{Secret, acl::InvalidObject};
 
-/// Maximum number of elements in a response; a role with all 50 tags has under 200. It also bounds
-/// the parser's recursion.
+/// Maximum number of elements in a response. A role with the maximum of 50 tags has fewer than 200.
+/// The limit also bounds the parser's recursion depth.
 const MAX_ELEMENTS: usize = 256;
 
 /// The caller identity that AWS returns.
@@ -47,7 +48,7 @@ impl AwsIdentity {
         let document = parse(details)?;
         let entity = child(result_element(&document, &format!("Get{kind}"))?, kind)?;
         if self.id.is_empty() || text(entity, &format!("{kind}Id"))? != self.id {
-            return Err("the IAM entity is not that of the caller".to_owned());
+            return Err("the IAM entity does not match the caller's identity".to_owned());
         }
         for member in children(entity, "Tags").flat_map(|tags| children(tags, "member")) {
             self.tags.insert(text(member, "Key")?.to_owned(), text(member, "Value")?.to_owned());
@@ -74,11 +75,11 @@ pub fn parse_aws_entity(identity: &str) -> Result<(&'static str, String), Invali
 /// Temporary credentials issued by STS.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AwsSessionKeys {
-    /// `AccessKeyId`
+    /// The `AccessKeyId` element.
     pub key_id: String,
-    /// `SecretAccessKey`
+    /// The `SecretAccessKey` element.
     pub secret: Secret<String>,
-    /// `SessionToken`
+    /// The `SessionToken` element.
     pub session: Secret<String>,
 }
 
@@ -86,7 +87,8 @@ impl AwsSessionKeys {
     /// Parses the response to `AssumeRoleWithWebIdentity`.
     ///
     /// # Errors
-    /// The response is malformed. The error does not quote it.
+    /// Fails if the response is malformed. The error never quotes the response, which contains
+    /// credentials.
     pub fn from_web_identity(response: &str) -> Result<Self, String> {
         let document = parse(response)?;
         let keys = child(result_element(&document, "AssumeRoleWithWebIdentity")?, "Credentials")?;
@@ -106,14 +108,15 @@ pub fn aws_error(response: &str) -> Option<String> {
     text(error, "Code").ok().map(model::sanitize_name)
 }
 
-/// The parser rejects DTDs, so there are no entities to expand.
+/// Parses a response of at most [`MAX_ELEMENTS`] elements. The parser rejects DTDs, which rules out
+/// entity expansion attacks.
 fn parse(xml: &str) -> Result<Document<'_>, String> {
     let elements = xml.split('<').skip(1).filter(|tag| !tag.starts_with('/')).count();
     if elements > MAX_ELEMENTS {
-        return Err(format!("the response of AWS has more than {MAX_ELEMENTS} XML elements"));
+        return Err(format!("the AWS response has more than {MAX_ELEMENTS} XML elements"));
     }
     Document::parse(xml.trim_start())
-        .map_err(|_| "the response of AWS is not well-formed XML".to_owned())
+        .map_err(|_| "the AWS response is not well-formed XML".to_owned())
 }
 
 /// Returns the `{action}Result` child of the `{action}Response` root.
@@ -123,7 +126,7 @@ fn result_element<'a, 'x>(
 ) -> Result<Node<'a, 'x>, String> {
     let root = document.root_element();
     if root.tag_name().name() != format!("{action}Response") {
-        return Err(format!("the response of AWS is not a {action}Response"));
+        return Err(format!("the AWS response is not a {action}Response"));
     }
     child(root, &format!("{action}Result"))
 }
@@ -136,7 +139,7 @@ fn child<'a, 'x>(parent: Node<'a, 'x>, name: &str) -> Result<Node<'a, 'x>, Strin
     let mut found = children(parent, name);
     match (found.next(), found.next()) {
         (Some(only), None) => Ok(only),
-        _ => Err(format!("the response of AWS must have exactly one {name}")),
+        _ => Err(format!("the AWS response must have exactly one {name}")),
     }
 }
 
@@ -146,13 +149,13 @@ fn text<'a>(parent: Node<'a, '_>, name: &str) -> Result<&'a str, String> {
     match (content.next(), content.next()) {
         (None, _) => Ok(""),
         (Some(only), None) if only.is_text() => Ok(only.text().unwrap_or_default()),
-        _ => Err(format!("{name} in the response of AWS must be plain text")),
+        _ => Err(format!("{name} in the AWS response must be plain text")),
     }
 }
 
 /// Returns the entity kind (`Role` or `User`) and its ARN without session or path.
 fn parse_principal(arn: &str) -> Result<(&'static str, String), String> {
-    let invalid = || format!("unexpected ARN of the caller: {}", model::sanitize_name(arn));
+    let invalid = || format!("unexpected caller ARN: {}", model::sanitize_name(arn));
     let parts: Vec<&str> = arn.split(':').collect();
     let ["arn", partition, "iam" | "sts", _, account, entity] = parts[..] else {
         return Err(invalid());

@@ -62,11 +62,12 @@ fn apply_rule(
         }),
         "role" => binding.roles.push(link(name(is_valid_role_name)?)),
         "policy" => {
-            // Consul fails the login for a name with a slash, so no claim reaches `team/admin`.
+            // Consul fails the login if the name contains a slash. Do the same, so that a claim
+            // cannot select a policy such as `team/admin`.
             let name = name(|name| validate_policy_name(name).is_ok())?;
             if !is_valid_role_name(&name) {
                 return Err(format!(
-                    "invalid bind name: {name:?}; to bind a policy with '/' in its name, bind a role that has it"
+                    "invalid bind name: {name:?}; to bind a policy with '/' in its name, bind a role that links to the policy"
                 ));
             }
             binding.grants.policies.push(link(name));
@@ -181,7 +182,7 @@ mod tests {
             ("service", "${list.groups}", "", "unknown variable accessed: list.groups"),
             ("service", "x", "nope", "Selector is invalid"),
             ("templated-policy", "nope", "", "does not match existing template name: nope"),
-            ("templated-policy", "builtin/service", "", "needs the variable"),
+            ("templated-policy", "builtin/service", "", "the variable \"name\" is required"),
         ] {
             let error = check(&rule(kind, name, selector)).unwrap_err().to_string();
             assert!(error.contains(expected), "{error}");

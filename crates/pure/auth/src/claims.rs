@@ -18,7 +18,7 @@ const DEFAULT_LEEWAY: i64 = 150;
 const DEFAULT_SKEW: i64 = 60;
 
 /// Largest magnitude of a numeric claim: 2^53 - 1. Consul rounds larger numbers, so a selector
-/// would see another value there.
+/// would see a different value in Consul than here.
 const MAX_NUMBER: f64 = 9_007_199_254_740_991.0;
 
 const FIELDS: &[Field] = &[
@@ -71,8 +71,8 @@ pub(super) fn time_claim(claims: &Value, name: &str) -> Result<Option<i64>, Stri
         .ok_or_else(|| format!("the claim {name:?} is not a timestamp"))
 }
 
-/// Checks the types of the registered string claims (RFC 7519, 4.1). A malformed `aud` must not
-/// pass for an absent one. Consul accepts a null `aud` only with discovery.
+/// Checks the types of the registered string claims (RFC 7519, 4.1). A malformed `aud` must not be
+/// treated as absent. As in Consul, a null `aud` is accepted only with OIDC discovery.
 pub(super) fn check_registered(claims: &Value, is_discovered: bool) -> Result<(), String> {
     let is_malformed = |name: &&str| !(claims[*name].is_null() || claims[*name].is_string());
     if let Some(name) = ["iss", "sub", "jti"].into_iter().find(is_malformed) {
@@ -181,8 +181,9 @@ fn find_claim<'c>(claims: &'c Value, name: &str) -> Result<Option<&'c Value>, St
     Ok(found.filter(|value| !value.is_null()))
 }
 
-/// Follows a JSON pointer. Consul also takes `01`, `+1`, `0x1` and the empty string for a list
-/// index; treating those as absent would satisfy a `not in` selector that Consul rejects.
+/// Resolves a JSON pointer, rejecting non-canonical list indexes. Consul accepts `01`, `+1`, `0x1`
+/// and the empty string as indexes, so treating such a claim as absent could satisfy a `not in`
+/// selector that fails in Consul.
 fn resolve_pointer<'c>(claims: &'c Value, pointer: &str) -> Result<Option<&'c Value>, String> {
     for (at, _) in pointer.match_indices('/') {
         let (parent, rest) = pointer.split_at(at);
@@ -191,7 +192,7 @@ fn resolve_pointer<'c>(claims: &'c Value, pointer: &str) -> Result<Option<&'c Va
         let is_plain = index.parse::<usize>().is_ok_and(|number| number.to_string() == index);
         if is_numeric && !is_plain && claims.pointer(parent).is_some_and(Value::is_array) {
             return Err(format!(
-                "the claim mapping {pointer:?} has the list index {index:?}; write 0, 1, 2 and so on"
+                "the claim mapping {pointer:?} has an invalid list index {index:?}; use a plain decimal number such as 0 or 1"
             ));
         }
     }

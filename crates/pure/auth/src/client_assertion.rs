@@ -19,7 +19,7 @@ pub struct ClientAssertion {
 }
 
 impl ClientAssertion {
-    /// The audience defaults to `provider`, the discovery URL.
+    /// Reads the settings. The audience defaults to `provider`, the discovery URL.
     pub(super) fn read(fields: &mut Fields<'_, '_>, provider: &Str) -> Result<Self, InvalidObject> {
         let mut audience = fields.texts("Audience");
         let algorithm = fields.text("KeyAlgorithm");
@@ -48,7 +48,7 @@ impl ClientAssertion {
         sign: impl FnOnce(&str, &[u8]) -> Option<Vec<u8>>,
     ) -> Option<String> {
         let part = |value: Value| URL_SAFE_NO_PAD.encode(value.to_string());
-        // Some providers insist on a string where there is one audience.
+        // Some providers require a single audience to be a string rather than a list.
         let audience = match &self.audience[..] {
             [only] => json!(only),
             several => json!(several),

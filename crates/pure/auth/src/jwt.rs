@@ -1,6 +1,6 @@
-//! Auth methods of type `jwt`: a token that somebody else has signed.
+//! The `jwt` auth method, which authenticates callers by a token signed by an external issuer.
 //!
-//! The `jsonwebtoken` crate is not used: version 12 lacks ES512, which Consul accepts.
+//! The `jsonwebtoken` crate is not used, because version 12 lacks ES512, which Consul accepts.
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use serde_json::Value;
@@ -60,19 +60,19 @@ impl Jwt {
             let bytes = decoded(part).ok().filter(|bytes| has_unique_keys(bytes))?;
             serde_json::from_slice::<Value>(&bytes).ok().filter(Value::is_object)
         };
-        let header_json = json(header).ok_or("its header is not a JSON object with unique keys")?;
+        let header_json = json(header).ok_or("the header is not a JSON object with unique keys")?;
         // RFC 7515, 4.1.11: an unsupported critical extension invalidates the token.
         if !header_json["crit"].is_null() {
-            return Err("its header names critical extensions (crit), which are not supported");
+            return Err("the header lists critical extensions (crit), which are not supported");
         }
         let header_str =
             |name: &str| header_json.get(name).and_then(Value::as_str).map(str::to_owned);
         Ok(Self {
-            algorithm: header_str("alg").ok_or("its header names no algorithm")?,
+            algorithm: header_str("alg").ok_or("the header does not specify an algorithm")?,
             key_id: header_str("kid"),
-            claims: json(claims).ok_or("its claims are not a JSON object with unique keys")?,
+            claims: json(claims).ok_or("the claims are not a JSON object with unique keys")?,
             signing_input: format!("{header}.{claims}"),
-            signature: decoded(signature).map_err(|_| "its signature is not base64")?,
+            signature: decoded(signature).map_err(|_| "the signature is not valid base64")?,
         })
     }
 }

@@ -1,9 +1,14 @@
-//! Logging in: what a method must be told, what it finds out about a caller, and which rights
-//! follow from that. Asking others is not done here.
+//! ACL logins: the auth methods (`jwt`, `oidc`, `kubernetes`, `aws-iam`) and binding rules.
 //!
-//! This crate holds the auth method engines (`jwt`, `oidc`, `kubernetes`, `aws-iam`) and binding
-//! rules. It builds requests and parses responses; the server sends them, and `pki` verifies
-//! signatures.
+//! A login has three steps:
+//!
+//! 1. [`Method::parse`] turns the stored configuration of an auth method into typed settings.
+//! 2. The settings validate the caller's credentials and produce its [`Attributes`].
+//! 3. [`bind`] evaluates the binding rules against those attributes, which yields the grants and
+//!    roles of the new token.
+//!
+//! This crate does no I/O. It builds requests to identity providers and parses their responses; the
+//! server sends the requests, and the `pki` crate verifies signatures.
 
 mod attributes;
 mod aws_iam;

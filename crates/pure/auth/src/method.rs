@@ -14,7 +14,8 @@ use model::acl::{AuthMethod, InvalidObject};
 
 pub const METHOD_TYPES: [&str; 4] = ["aws-iam", "jwt", "kubernetes", "oidc"];
 
-/// Settings of type `oidc` only. Consul's Go client sends them, unset, for type `jwt` too.
+/// Settings that apply only to type `oidc`. Consul's Go client also sends them, with zero values,
+/// for type `jwt`.
 const OIDC_ONLY: [&str; 7] = [
     "OIDCClientID",
     "OIDCClientSecret",
@@ -25,7 +26,8 @@ const OIDC_ONLY: [&str; 7] = [
     "AllowedRedirectURIs",
 ];
 
-/// Settings of type `jwt` only, which that client likewise sends for type `oidc`.
+/// Settings that apply only to type `jwt`. Consul's Go client also sends them, with zero values,
+/// for type `oidc`.
 const JWT_ONLY: [&str; 7] = [
     "JWKSURL",
     "JWKSCACert",
@@ -81,8 +83,9 @@ impl Method {
         }
     }
 
-    /// Like [`Self::parse`], but for a method that is being written. Also rejects mistakes that would
-    /// break only some logins of a stored method.
+    /// Like [`Self::parse`], with additional checks for a method that is being written. The
+    /// additional checks are skipped for stored methods, where the mistakes they detect break only
+    /// some logins.
     pub fn parse_strict(method: &AuthMethod) -> Result<Self, InvalidObject> {
         let parsed = Self::parse(method)?;
         let checked = match &parsed {
@@ -100,10 +103,10 @@ impl Method {
     pub fn warning(method: &AuthMethod) -> Option<String> {
         let parsed = match Self::parse(method) {
             Ok(parsed) => parsed,
-            Err(error) => return Some(format!("its logins fail until it is updated: {error}")),
+            Err(error) => return Some(format!("logins fail until the auth method is updated: {error}")),
         };
         if let Err(error) = Self::parse_strict(method) {
-            return Some(format!("no longer accepted, and some of its logins may fail: {error}"));
+            return Some(format!("no longer accepted for new auth methods, and some logins may fail: {error}"));
         }
         let ca = match &parsed {
             Self::Jwt(JwtSettings {
@@ -115,7 +118,7 @@ impl Method {
             Self::Jwt(_) | Self::AwsIam(_) => "",
         };
         (!ca.is_empty() && !ca.contains("CERTIFICATE-----")).then(|| {
-            "its logins over HTTPS fail until it is updated: its CA setting contains no PEM certificate"
+            "logins over HTTPS fail until the auth method is updated: the CA setting contains no PEM certificate"
                 .to_owned()
         })
     }

@@ -34,11 +34,11 @@ const JWT_BEARER: &str = "urn:ietf:params:oauth:client-assertion-type:jwt-bearer
 /// Client authentication method for the token request.
 #[derive(Clone, Debug)]
 pub enum ClientAuth {
-    /// `client_secret_basic`
+    /// The client secret in an HTTP Basic header (`client_secret_basic`).
     Basic,
-    /// `client_secret_post`
+    /// The client secret in the form body (`client_secret_post`).
     Form,
-    /// `private_key_jwt`, with this assertion.
+    /// A signed JWT assertion (`private_key_jwt`).
     Assertion(Secret<String>),
 }
 
@@ -51,9 +51,9 @@ pub struct OidcSettings {
     pub provider: Str,
     /// PEM CA certificates for the provider. If empty, the system roots are used.
     pub ca: Str,
-    /// `OIDCClientID`
+    /// The `OIDCClientID` setting.
     pub client: Str,
-    /// Replaces the client secret if it is set.
+    /// If set, authenticates the client instead of the client secret.
     pub assertion: Option<ClientAssertion>,
     secret: Secret<String>,
     pkce: bool,
@@ -162,8 +162,8 @@ impl OidcSettings {
         self.mac(&["nonce", state])
     }
 
-    /// Derives the PKCE code verifier (RFC 7636). Deriving it lets any server finish the login
-    /// without it passing through the browser.
+    /// Derives the PKCE code verifier (RFC 7636) from `state`, so that any server can complete the
+    /// login and the verifier never passes through the browser.
     fn verifier(&self, state: &str) -> String {
         self.mac(&["pkce", state])
     }

@@ -14,7 +14,6 @@ pub enum SigningKey {
     Rsa { modulus: Vec<u8>, exponent: Vec<u8> },
     /// An uncompressed point on a NIST curve. The length identifies the curve.
     Ecdsa(Vec<u8>),
-    /// Ed25519.
     Ed25519(Vec<u8>),
 }
 
@@ -27,7 +26,8 @@ pub struct KeySet {
 }
 
 impl KeySet {
-    /// Parses a JWKS, skipping keys of unknown types and keys not intended for signatures.
+    /// Parses a JWKS, skipping keys that are malformed, of an unknown type or not intended for
+    /// signatures.
     pub fn read(set: &Value) -> Self {
         let keys = set["keys"].as_array().into_iter().flatten().take(MAX_KEYS);
         let keys =

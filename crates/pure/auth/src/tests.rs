@@ -112,7 +112,7 @@ fn missing_claim_does_not_match_pattern() {
         ("value.unmapped matches `^web$`", false),
         ("value.svc matches `^(web)?$`", true),
         ("value.svc not matches `^web$`", true),
-        // False in Consul, so it must not become true here.
+        // This selector is false in Consul, so it must not grant access here.
         ("not (value.svc matches `^web$`)", false),
     ] {
         assert_eq!(absent.match_selector(selector), expected, "{selector}");
@@ -247,7 +247,7 @@ fn client_assertion_private_key_is_redacted() {
     assert!(!format!("{:?}", oidc_settings(&config)).contains("hunter3"));
     let redacted = oidc_method(&config).redacted();
     assert_eq!(redacted.config.0["OIDCClientAssertion"]["PrivateKey"]["pem_key"], REDACTED);
-    assert!(redacted.validate().unwrap_err().to_string().contains("write the secret itself"));
+    assert!(redacted.validate().unwrap_err().to_string().contains("provide the actual secret"));
     let snake = method("oidc", &json!({"oidc_client_secret": "hunter2"})).redacted();
     assert_eq!(snake.config.0["oidc_client_secret"], REDACTED);
     let curve = json!({"OIDCClientAssertion": {"KeyAlgorithm": "ES256"}});
@@ -359,7 +359,7 @@ fn bound_arn_allows_only_trailing_wildcard() {
     for inner in ["arn:aws:iam::1:role/*/shop", "arn:aws:iam::1:role/*/*"] {
         let error = Method::parse_strict(&aws_method(&[inner])).unwrap_err().to_string();
         assert!(error.contains("Only one wildcard is allowed at the end"), "{error}");
-        // A stored method keeps its other entries.
+        // In a stored method, the invalid ARN never matches, but the other ARNs still do.
         assert!(!admits(&[inner], "/*/") && admits(&[inner, SHOP], "/"));
         assert_eq!(aws_settings(&[SHOP, inner]).ineffective_principal(), Some(inner));
     }

@@ -143,9 +143,10 @@ pub struct AgentConfig {
 impl AgentConfig {
     /// Validates the merged settings and resolves them against the host environment.
     ///
+    /// This function does no I/O, so the caller must check that `data_dir` is a directory.
+    ///
     /// # Errors
-    /// Fails on the first invalid or unsupported setting. The caller must check that `data_dir` is
-    /// a directory.
+    /// Fails on the first invalid or unsupported setting.
     pub fn build(
         settings: Settings,
         environment: &Environment,

@@ -61,7 +61,7 @@ mod tests {
             connect { sidecar_service { proxy { upstreams { destination_name = "db" } config { x = 1 } } } }
             Proxy { Expose { Paths = [ { path = "/a" } ] } }
         "#;
-        let Value::Object(parsed) = syntax::hcl::parse(text).unwrap() else { panic!("an object") };
+        let Value::Object(parsed) = syntax::hcl::parse(text).unwrap() else { panic!("expected an object") };
         let expected = json!({
             "name": "web",
             "tags": ["a"],
@@ -82,7 +82,7 @@ mod tests {
         let Value::Object(parsed) =
             syntax::hcl::parse("check { id = \"a\" } check { id = \"b\" }").unwrap()
         else {
-            panic!("an object")
+            panic!("expected an object")
         };
         assert_eq!(Value::Object(unwrap(parsed)), json!({"check": [{"id": "a"}, {"id": "b"}]}));
     }

@@ -48,7 +48,7 @@ pub enum ConfigError {
     #[error("{key} cannot be {value}. Must be greater than or equal to zero")]
     Negative { key: &'static str, value: i64 },
     /// A number that does not fit the setting's type.
-    #[error("{key} cannot be {value}. It is too large")]
+    #[error("{key} cannot be {value}: the value is too large")]
     TooLarge { key: &'static str, value: i64 },
     /// A value outside the allowed set.
     #[error("{key} must be {choices}, not {value:?}")]
@@ -74,7 +74,7 @@ pub enum ConfigError {
     #[error("ui-content-path can only contain alphanumeric, -, _, or /. received: {0:?}")]
     ContentPath(String),
     /// `ui_config.content_path` would shadow the HTTP API.
-    #[error("ui_config.content_path {0:?} would hide the HTTP API, which is below /v1/")]
+    #[error("ui_config.content_path {0:?} conflicts with the HTTP API, which is served under /v1/")]
     ContentPathShadowsApi(String),
     /// `ui_config.metrics_proxy.base_url` is invalid. The URL is omitted because it may contain a
     /// password.
@@ -117,7 +117,7 @@ pub enum ConfigError {
     CheckOutputMaxSize,
     /// An empty range of sidecar ports.
     #[error(
-        "sidecar_min_port must be less than sidecar_max_port. To disable, set both to zero. They are {min} and {max}."
+        "sidecar_min_port must be less than sidecar_max_port. To disable, set both to zero. (min: {min}, max: {max})"
     )]
     SidecarPortRange { min: u16, max: u16 },
     /// `bootstrap` on a client.
@@ -139,7 +139,7 @@ pub enum ConfigError {
     CaProvider(String),
     /// `connect.ca_provider` is a Consul provider that this version does not implement.
     #[error(
-        "connect.ca_provider {0:?} is not supported by this version; only \"consul\", the built-in CA, is"
+        "connect.ca_provider {0:?} is not supported by this version; use \"consul\", the built-in CA"
     )]
     UnsupportedCaProvider(String),
     #[error("encrypt has invalid key: {0}")]
@@ -173,7 +173,7 @@ pub enum AddressError {
     #[error("DNS Recursors cannot be unix sockets: {0}")]
     RecursorUnix(String),
     #[error(
-        "recursors: invalid recursor address: {0}; give an IP address, and its port if it is not 53"
+        "recursors: invalid recursor address: {0}; expected an IP address with an optional port"
     )]
     Recursor(String),
     /// A wildcard address (`0.0.0.0` or `::`) where a dialable one is required.

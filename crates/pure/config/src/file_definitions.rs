@@ -134,7 +134,7 @@ fn require_agent_partition(referenced: Vec<&Str>, agent_partition: &str) -> Resu
     match referenced.into_iter().find(|name| !name.is_empty() && ***name != *agent_partition) {
         None => Ok(()),
         Some(other) => Err(format!(
-            "partition \"{other}\" is not this agent's, which is \"{agent_partition}\"; leave it out, or define it for an agent of that partition"
+            "partition \"{other}\" does not match the agent's partition \"{agent_partition}\"; remove the partition field, or move the definition to an agent in that partition"
         )),
     }
 }
@@ -199,6 +199,6 @@ mod tests {
             { kind = \"proxy-defaults\" name = \"global\" config { protocol = \"http\" } }] }";
         let read = read(entries).unwrap();
         assert_eq!(read.config_entries[0].kind(), "proxy-defaults");
-        assert!(read.warnings[0].to_string().ends_with("which lacks: sameness-group"));
+        assert!(read.warnings[0].to_string().ends_with("does not support sameness-group"));
     }
 }

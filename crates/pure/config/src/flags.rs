@@ -29,11 +29,11 @@ pub struct AgentArgs {
     pub sources: Vec<SourceRef>,
     /// Settings given as flags.
     pub settings: Source,
-    /// `-dev`.
+    /// `-dev`: run in development mode.
     pub dev: bool,
     /// `-h`, `-help`: print [`usage`] to standard output and exit with 0.
     pub help: bool,
-    /// `-config-format`.
+    /// `-config-format`: overrides the format implied by file extensions.
     pub config_format: Option<Format>,
 }
 

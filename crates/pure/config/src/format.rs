@@ -94,7 +94,7 @@ mod tests {
         assert_eq!(decode_file("a", b"gr\xc3\xbcn".to_vec()).unwrap(), "gr\u{fc}n");
         let error = decode_file("a.hcl", b"x\n\xc3\xbc\xff".to_vec()).unwrap_err().to_string();
         assert!(
-            error.starts_with("failed to parse a.hcl: At 2:2: the bytes are not UTF-8"),
+            error.starts_with("failed to parse a.hcl: At 2:2: invalid UTF-8"),
             "{error}"
         );
     }

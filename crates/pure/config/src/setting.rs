@@ -52,7 +52,7 @@ impl fmt::Display for Origin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Default => f.write_str("the default"),
-            Self::DevDefault => f.write_str("the default of -dev"),
+            Self::DevDefault => f.write_str("the -dev default"),
             Self::Flag(name) => write!(f, "-{name}"),
             Self::Text { name, position: Some(position) } => {
                 write!(f, "{name} line {}", position.line)

@@ -89,7 +89,7 @@ fn parse_root(text: &str, format: Format) -> Result<(Map<String, Value>, KeyPosi
         other => Err(HclError {
             line: 1,
             column: 1,
-            message: format!("the file must hold an object, not {}", value::describe_type(&other)),
+            message: format!("expected an object at the top level, found {}", value::describe_type(&other)),
             kind: HclErrorKind::Other,
         }),
     }

@@ -111,7 +111,7 @@ impl fmt::Display for Warning {
             }
             Self::Unimplemented { key, capability, origin } => write!(
                 f,
-                "\"{key}\" ({origin}) has no effect in this version, which lacks: {capability}"
+                "\"{key}\" ({origin}) has no effect: this version does not support {capability}"
             ),
             Self::StraySpace { text, origin } => write!(f, "{origin}: {text}"),
             Self::SkippedFile { path } => write!(
@@ -130,7 +130,7 @@ impl fmt::Display for Warning {
             ),
             Self::PublicAddress { address } => write!(
                 f,
-                "this machine has no private address; advertising {address}: set bind_addr or \
+                "no private address found on this host; advertising {address}: set bind_addr or \
                  advertise_addr to choose another"
             ),
             Self::NoClientAddress => f.write_str(
@@ -138,8 +138,8 @@ impl fmt::Display for Warning {
                  will not be listening for connections",
             ),
             Self::DataDirInDevMode => f.write_str(
-                "data_dir keeps only this agent's services, checks and node ID: -dev stores \
-                 cluster state in memory",
+                "in dev mode, data_dir stores only this agent's services, checks and node ID; \
+                 cluster state stays in memory",
             ),
             Self::NodeNameNotInDns { name } => write!(
                 f,
@@ -153,9 +153,8 @@ impl fmt::Display for Warning {
             ),
             Self::BootstrapExpectIgnored { servers } => write!(
                 f,
-                "bootstrap_expect = {servers}: this server does not wait for the others and is \
-                 a cluster of its own, because this version does not support multi-server \
-                 clusters"
+                "bootstrap_expect = {servers} is ignored: this version does not support \
+                 multi-server clusters, so this server runs as a single-server cluster"
             ),
             Self::OpenApi { addresses, keys } => write!(
                 f,
@@ -165,7 +164,8 @@ impl fmt::Display for Warning {
                 keys.join(" and ")
             ),
             Self::AuditWithoutSink => f.write_str(
-                "audit.enabled is true, but there is no audit.sink: nothing is written; add a sink",
+                "audit.enabled is true, but no audit.sink is configured, so no audit log will \
+                 be written",
             ),
             Self::RemoteScripts => f.write_str(
                 "using enable-script-checks without ACLs and without allow_write_http_from is \
@@ -184,8 +184,8 @@ impl fmt::Display for Warning {
                  to enable it"
             ),
             Self::NoGossip => f.write_str(
-                "encrypt: the key is stored but unused: this version has no gossip yet, because \
-                 a cluster is a single server",
+                "encrypt: the key is stored but unused, because this version does not support \
+                 gossip",
             ),
             Self::PrefixFilter { rule } => {
                 write!(f, "Filter rule must begin with either '+' or '-': {rule:?}")

@@ -59,7 +59,8 @@ pub(crate) struct Answerer<'a> {
     pub(crate) execute: &'a ExecuteQuery<'a>,
     /// EDNS client subnet address, if the resolver sent one.
     pub(crate) subnet: Option<IpAddr>,
-    /// `true` if the client supports EDNS. Otherwise fewer records are returned for a CNAME target.
+    /// `true` if the client supports EDNS. Without EDNS, fewer records are returned for a CNAME
+    /// target.
     pub(crate) edns: bool,
     /// Results from recursors; `None` on the first pass, before they are queried.
     pub(crate) resolved: Option<&'a Resolved>,
@@ -134,7 +135,7 @@ impl Answerer<'_> {
     }
 
     /// Answers with the service's virtual IP. An unknown service and one without a virtual IP both
-    /// yield no records.
+    /// yield an empty NOERROR answer.
     fn virtual_address(
         &self,
         question: &Question<'_>,
@@ -144,7 +145,7 @@ impl Answerer<'_> {
         let locality = self.locality(location)?;
         let found = self.catalog.virtual_address(&locality.selector(name, None, true));
         let record = |ip| self.address_record(question, ip);
-        // Returned for any record type, as in Consul.
+        // The address is returned regardless of the requested record type, as in Consul.
         Some(Draft {
             answers: found.and_then(record).into_iter().collect(),
             ..Draft::new(Rcode::NoError)

@@ -87,8 +87,8 @@ impl Location {
         Some((port, Self::parse(&rest)?))
     }
 
-    /// Returns `true` if the suffix is a keyword with no label before it. It may still be a
-    /// datacenter of that name.
+    /// Returns `true` if the suffix is a keyword with no label before it. Such a suffix can still
+    /// be parsed as a datacenter of that name.
     pub(crate) fn is_lone_keyword(suffix: &[&str]) -> bool {
         matches!(suffix, [keyword] if SuffixKeyword::parse(keyword).is_some() || keyword.eq_ignore_ascii_case(PORT_KEYWORD))
     }

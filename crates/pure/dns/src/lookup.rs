@@ -25,9 +25,9 @@ pub(crate) struct InstanceSelector<'a> {
     pub(crate) namespace: &'a str,
     pub(crate) service: &'a str,
     pub(crate) tag: Option<&'a str>,
-    /// Selects the instances that accept mesh connections for the service.
+    /// If `true`, selects the instances that accept mesh connections for the service.
     pub(crate) connect: bool,
-    /// Selects the ingress gateways that expose the service.
+    /// If `true`, selects the ingress gateways that expose the service.
     pub(crate) ingress: bool,
 }
 
@@ -68,7 +68,8 @@ impl<'a> Catalog<'a> {
         !self.instances(selector).is_empty()
     }
 
-    /// Queries in lowercase, so that questions differing only in case share a result.
+    /// Returns the matching instances. The query uses lowercase names, so that questions differing
+    /// only in case share a result.
     fn instances(&self, selector: &InstanceSelector<'_>) -> Vec<CheckServiceNode> {
         let (scope, namespace) = (selector.scope.clone(), selector.namespace.into());
         let service = selector.service.to_lowercase().into();

@@ -108,8 +108,8 @@ struct NameSplit<'l> {
 /// `srv` is `true` for SRV questions, in which a label starting with `_` implies the keyword
 /// `service` after it.
 ///
-/// The rightmost keyword wins, unless that leaves an invalid suffix: a locality may be named like a
-/// keyword, as the partition is in `n1.node.node.ap`.
+/// The rightmost keyword wins, unless that leaves an invalid suffix. This allows localities that
+/// are named like a keyword, such as the partition `node` in `n1.node.node.ap`.
 pub fn parse(labels: &[&str], srv: bool) -> Option<ParsedName> {
     let has_complete_suffix = |split: &NameSplit<'_>| !Location::is_lone_keyword(split.suffix);
     let first = splits(labels, srv).filter(has_complete_suffix).find_map(|split| split.to_lookup());

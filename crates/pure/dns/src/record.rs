@@ -73,7 +73,7 @@ pub enum Data {
     NameServer(DomainName),
     /// PTR with its target.
     Pointer(DomainName),
-    /// SOA.
+    /// SOA: the zone's start of authority.
     Authority(Authority),
     /// SRV (RFC 2782).
     Service(Service),

@@ -53,7 +53,7 @@ pub struct Responder<'a> {
     source: &'a dyn Source,
     execute: &'a ExecuteQuery<'a>,
     context: AnswerContext,
-    /// Set to `false` by the read callback if the agent's ACL token cannot be resolved.
+    /// Set to `false` by the [`Source`] if the agent's ACL token cannot be resolved.
     token_is_valid: Option<&'a Cell<bool>>,
 }
 
@@ -64,7 +64,7 @@ impl std::fmt::Debug for Responder<'_> {
 }
 
 impl<'a> Responder<'a> {
-    /// A responder without prepared queries.
+    /// Creates a responder that does not support prepared queries.
     pub fn new(zone: &'a Zone, source: &'a dyn Source, context: AnswerContext) -> Self {
         Self { zone, source, execute: &|_| None, context, token_is_valid: None }
     }
@@ -75,7 +75,8 @@ impl<'a> Responder<'a> {
         Self { execute, ..self }
     }
 
-    /// Replies with SERVFAIL instead of NXDOMAIN if the source sets this flag to `false`.
+    /// Makes the responder reply with SERVFAIL, except to NS and SOA questions, if the source sets
+    /// `token_is_valid` to `false` during the lookup.
     #[must_use]
     pub const fn servfail_unless(self, token_is_valid: &'a Cell<bool>) -> Self {
         Self { token_is_valid: Some(token_is_valid), ..self }

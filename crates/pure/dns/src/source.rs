@@ -10,7 +10,7 @@ use state::{
 
 /// Runs queries of one type. One generic implementation makes a type a [`Source`].
 pub trait Lookup<Q: StoreQuery> {
-    /// Returns an empty result if the query is denied or fails.
+    /// Runs `query`. Returns an empty result if it is denied or fails.
     fn lookup(&self, query: &Q) -> Q::Rows;
 }
 

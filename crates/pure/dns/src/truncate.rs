@@ -69,8 +69,8 @@ pub(crate) fn fit(
     let limits = Limits::new(request, count, transport, config);
     let compression = if config.disable_compression { Compression::Off } else { Compression::On };
     let fitter = Fitter { request, draft, config, compression, limits };
-    // Fast path: nearly all answers fit. `plain` is never set here, because it implies too many
-    // answers.
+    // Fast path: nearly all answers fit. `measure_uncompressed` is never set here, because it
+    // implies too many answers.
     if count <= limits.answers {
         let full = encode(request, fitter.header(false), draft, compression);
         if full.as_ref().is_some_and(|bytes| bytes.len() <= limits.bytes) {
@@ -124,7 +124,7 @@ impl Fitter<'_> {
                 too_many = middle;
             }
         }
-        // One record without glue is better than none.
+        // If no answer fits together with its glue, try to return one answer without glue.
         if fitting == 0 && count > 0 { self.fits_without_glue() } else { fitting }
     }
 

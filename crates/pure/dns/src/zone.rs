@@ -9,8 +9,8 @@ use crate::{Authority, Data, DomainName, Record};
 /// A configured domain is not a valid domain name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{setting} {value:?} is not a domain name: each label must be 1 to 63 bytes, and the whole \
-     name at most 253"
+    "{setting} {value:?} is not a domain name: each label must be 1 to 63 bytes long, and the \
+     whole name at most 253 bytes"
 )]
 pub struct InvalidDomain {
     /// Name of the configuration setting.
@@ -112,7 +112,8 @@ impl Zone {
         let times = self.config.soa;
         Some(Record {
             name: zone.clone(),
-            // Equal to the negative caching TTL, so that the two cannot disagree.
+            // The SOA's TTL equals its minimum field, because resolvers use the lower of the two
+            // for negative caching (RFC 2308).
             ttl: times.min_ttl,
             data: Data::Authority(Authority {
                 server: zone.prepend("ns")?,

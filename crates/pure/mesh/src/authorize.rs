@@ -49,7 +49,8 @@ pub fn decide(rules: &[Rule], caller: &Caller, default: DefaultPolicy) -> Decisi
     decide_any(rules, std::slice::from_ref(caller), default)
 }
 
-/// Authorizes a caller that has several names. The first rule that matches any of them decides.
+/// Authorizes a caller that is known under several peer names. The first rule that matches any of
+/// them applies.
 fn decide_any(rules: &[Rule], names: &[Caller], default: DefaultPolicy) -> Decision {
     let matches_caller = |rule: &Rule| names.iter().any(|caller| rule.is_from(caller));
     if let Some(index) = rules.iter().position(matches_caller) {
@@ -60,7 +61,7 @@ fn decide_any(rules: &[Rule], names: &[Caller], default: DefaultPolicy) -> Decis
     let (allowed, reason) = match (default, peer_caller) {
         (DefaultPolicy::Set(allows), _) => (allows, "Default intention policy".into()),
         (DefaultPolicy::Implied(_), Some(Caller { peer, service })) => {
-            (false, format!("No intention speaks of {:?} at peer {peer:?}", service.name))
+            (false, format!("No intention matches {:?} at peer {peer:?}", service.name))
         }
         (DefaultPolicy::Implied(allows), None) => {
             (allows, "Default behavior configured by ACLs".into())

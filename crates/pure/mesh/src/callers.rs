@@ -85,7 +85,8 @@ impl Query for CallersQuery {
         true
     }
 
-    /// The inputs are watched row by row, and so are charged already.
+    /// Returns 0, because the rows that the policy is built from are watched individually and
+    /// already count against the cache budget.
     fn row_count(_: &Self::Output) -> usize {
         0
     }

@@ -107,16 +107,17 @@ pub enum UpstreamError {
     #[error("no prepared query matches this name: see GET /v1/query")]
     NoQuery,
     /// The prepared query returns no instances.
-    #[error("the prepared query finds no healthy instance with a sidecar")]
+    #[error("the prepared query returned no healthy instance with a sidecar")]
     EmptyQuery,
     /// ACLs hide some instances, and none of the visible ones is usable.
     #[error(
-        "ACLs hide its instances: the proxy's token needs service:read on the service and its \
-         sidecar, and node:read on their nodes"
+        "its instances are filtered by ACLs: the proxy's token needs service:read on the \
+         service and its sidecar, and node:read on their nodes"
     )]
     Hidden,
     /// The upstream is in another datacenter.
-    #[error("it is in another datacenter: peer the clusters and set destination_peer")]
+    #[error("upstreams in other datacenters are not supported: peer the clusters and set \
+         destination_peer")]
     OtherDatacenter,
     /// There is no such peering, or it is being deleted.
     #[error("there is no such peer: see `consul peering list`")]
@@ -128,7 +129,8 @@ pub enum UpstreamError {
     #[error("the peer claims this cluster's trust domain, so its CA roots are rejected")]
     FalseBundle,
     /// No instance accepts mesh connections.
-    #[error("it has no instance with a sidecar; from a peer it must be exported to this cluster")]
+    #[error("no instance with a sidecar was found; a service in a peer must also be exported to \
+         this cluster")]
     NoInstance,
     /// All instances are critical.
     #[error("none of its instances is healthy")]

@@ -59,11 +59,12 @@ pub enum ProxyRef {
     Described(Sidecar),
 }
 
-/// Reason that no plan can be built yet. The reader is watching the rows that could change this.
+/// Reason that no plan can be built yet. The reader watches the rows whose change could resolve the
+/// error.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum PlanError {
     /// No service has this ID, or it is not a proxy.
-    #[error("no proxy {id:?} is registered at node {node:?}")]
+    #[error("proxy {id:?} is not registered on node {node:?}")]
     NoProxy { node: Str, id: Str },
     /// The cluster has no CA yet.
     #[error("the cluster has no certificate authority yet")]
@@ -96,7 +97,8 @@ impl Query for PlanQuery {
         true
     }
 
-    /// The inputs are watched row by row, and so are charged already.
+    /// Returns 0, because the rows that the plan is built from are watched individually and already
+    /// count against the cache budget.
     fn row_count(_: &Self::Output) -> usize {
         0
     }
@@ -254,8 +256,8 @@ fn callees_of_service(
     })
 }
 
-/// Resolves a prepared query upstream. Sets `wanted.peer` to the peer that the results come from,
-/// because its roots verify them.
+/// Resolves a prepared query upstream. Sets `spec.peer` to the peer that the results come from,
+/// because that peer's roots verify them.
 fn callees_of_query(
     reader: &Reader<'_>,
     spec: &mut UpstreamSpec,
@@ -266,8 +268,8 @@ fn callees_of_query(
         query: spec.name.clone(),
         limit: 0,
         connect: true,
-        // Without an address this disables sorting. Plans are unordered and must not be woken by
-        // network coordinate updates.
+        // Sorting by distance to an address is a no-op when no address is given. Plans are
+        // unordered and must not be invalidated by network coordinate updates.
         near: NEAR_ADDRESS.into(),
         agent: Str::default(),
         address: None,
@@ -292,7 +294,7 @@ fn callees_of_query(
     callees(&found.nodes, &target, trust)
 }
 
-/// Adds the roots of the upstream's peer, if it has one.
+/// Adds the trust bundle of the upstream's peer to `trust`. Does nothing for a local upstream.
 fn trust_peer(
     reader: &Reader<'_>,
     spec: &mut UpstreamSpec,

@@ -28,8 +28,8 @@ pub fn rules<'e>(
     destination: &Service,
 ) -> Vec<Rule> {
     let mut intentions = sorted(unsorted(entries).filter(|intention| intention.is_to(destination)));
-    // Names match case-insensitively, so among case variants of one source the deny must come
-    // first.
+    // Names match case-insensitively, so if two sources differ only in case, the one that denies
+    // must come first.
     intentions.sort_by_cached_key(|intention| {
         let Source { precedence, peer, name, .. } = intention.source;
         (Reverse(*precedence), peer.to_lowercase(), name.to_lowercase(), intention.allows())

@@ -92,9 +92,9 @@ const APPLICATION_TIMEOUT: Duration = Duration::from_secs(1);
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Permissions required to read the plan of a proxy, which contains its upstream endpoints.
-/// Imported endpoints require `service:write` on any service. The result of a prepared query is
-/// filtered instead, because its service is not known beforehand.
+/// Returns the permissions required to read the plan of a proxy, which contains its upstream
+/// endpoints. Imported upstreams need nothing beyond the proxy's own `service:write`. The result of
+/// a prepared query is filtered instead, because its service is not known beforehand.
 pub(crate) fn plan_permissions<'w>(
     tenancy: &Tenancy,
     service: &Str,

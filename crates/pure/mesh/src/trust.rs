@@ -33,7 +33,7 @@ pub struct Trust {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum IdentityError {
     /// The URI is invalid, or identifies an agent or a gateway.
-    #[error("the certificate names no service")]
+    #[error("the certificate does not contain a service identity")]
     NoService,
     /// The trust domain is neither local nor that of a peer that may connect.
     #[error(

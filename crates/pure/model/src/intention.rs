@@ -41,7 +41,8 @@ pub struct Service {
 pub struct Caller {
     /// Empty for the local cluster.
     pub peer: Str,
-    /// For a peer's service the partition is `default`, because the peer already implies one.
+    /// The source service. For a peer, its partition is always `default`, because the peering
+    /// already identifies the remote partition.
     pub service: Service,
 }
 
@@ -116,7 +117,7 @@ pub fn find_match<'e>(
         |intention: &&Intention<'e>| intention.is_from(source) && intention.is_to(destination);
     let mut matching = intentions.iter().filter(decides);
     let first = matching.next()?;
-    // A tie means two spellings of one name. The stricter one wins.
+    // Intentions tie only if their names differ in letter case. In that case, a denial wins.
     let mut tied = matching.take_while(|other| other.source.precedence == first.source.precedence);
     Some(*tied.find(|other| first.allows() && !other.allows()).unwrap_or(first))
 }
@@ -244,7 +245,7 @@ mod tests {
         assert_eq!(order, [9, 9, 8, 5]);
         let found = |source, destination| match_names(&intentions, source, destination).unwrap();
         assert!(found("web", "db").allows() && found("web", "db").is_exact());
-        assert!(!found("api", "db").allows(), "the peer's api is another service");
+        assert!(!found("api", "db").allows(), "the peer's api is a different service from the local api");
         assert!(!found("web", "cache").allows() && !found("web", "cache").is_exact());
         assert_eq!(match_names(&[], "web", "db"), None);
     }

@@ -8,11 +8,12 @@
 //! - [`catalog`], [`kv`], [`session`], [`prepared_query`], [`txn`]: stored rows and their
 //!   operations.
 //! - [`agent`]: service and check definitions registered with an agent.
-//! - [`acl`], [`rights`]: ACL objects, login logic and permissions.
-//! - [`config_entry`], [`config_graph`], [`discovery_chain`], [`intention`], [`connect`]: service
-//!   mesh configuration and the invariants between entries.
+//! - [`acl`]: ACL objects, permissions and the authorizer.
+//! - [`config_entry`], [`mesh`], [`intention`], [`connect`]: service mesh configuration and the
+//!   invariants between entries.
 //! - [`peering`], [`service_export`]: cluster peering.
-//! - [`tolerant`]: the decoder for user input, which accepts the key spellings that Consul accepts.
+//!
+//! User input is read with [`syntax::decoder`], which accepts the same key spellings as Consul.
 //!
 //! # Compatibility
 //!

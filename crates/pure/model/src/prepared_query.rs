@@ -60,7 +60,8 @@ pub struct PreparedQuery {
     pub modify_index: u64,
 }
 
-/// Template settings, which make a query match every name that starts with its own.
+/// Template settings. A template matches every requested name that has the query's name as a
+/// prefix.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct QueryTemplate {
@@ -152,7 +153,8 @@ impl PreparedQuery {
         !self.template.kind.is_empty()
     }
 
-    /// Returns `true` if ACL query rules apply, which match by name.
+    /// Returns `true` if the query has a name or is a template. ACL `query` rules apply only to
+    /// such queries.
     pub fn is_named(&self) -> bool {
         !self.name.is_empty() || self.is_template()
     }

@@ -100,10 +100,10 @@ impl ServiceExport {
             let fields = [&consumer.peer, &consumer.partition];
             let count = fields.iter().filter(|name| !name.is_empty()).count();
             let text = match count {
-                1 if &*consumer.peer == "local" => "a peer cannot be called local",
+                1 if &*consumer.peer == "local" => "the peer name \"local\" is reserved",
                 1 => return None,
-                0 => "it names neither a peer nor a partition",
-                _ => "it names both a peer and a partition",
+                0 => "either a peer or a partition must be set",
+                _ => "only one of peer and partition may be set",
             };
             Some(format!("invalid element at index {index} of list \"consumers\": {text}"))
         })

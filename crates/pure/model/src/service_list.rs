@@ -1,5 +1,6 @@
-//! A peer's list of exported services, used to prune imported ones when replaying the full lists in
-//! logs of earlier releases. Live streams track their lists in the `peering` crate.
+//! A peer's list of exported services. Used to prune imported services when replaying Raft logs of
+//! earlier releases, which recorded the full list. Live streams track their lists in the `peering`
+//! crate.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -5,14 +5,14 @@ const FAILED_PRECONDITION: i32 = 9;
 /// gRPC code 8: a message size or rate limit was exceeded.
 const RESOURCE_EXHAUSTED: i32 = 8;
 
-/// Number of consecutive failures for which a follower is retried without backing off, rotating
-/// through the addresses.
+/// Number of consecutive "not the leader" failures that are retried at the initial delay, rotating
+/// through the addresses, before the delay starts to grow.
 const FAST_RETRIES: u32 = 5;
 /// Initial delay after reaching a follower, in milliseconds.
 const FOLLOWER_DELAY_MS: u64 = 8;
 /// Maximum delay after reaching a follower, in milliseconds.
 const MAX_FOLLOWER_DELAY_MS: u64 = 8_192;
-/// Delay after a limit was exceeded, in milliseconds.
+/// Delay after a `RESOURCE_EXHAUSTED` status, in milliseconds.
 const EXHAUSTED_DELAY_MS: u64 = 8_192;
 /// Base delay for other failures, in milliseconds. The first delay is twice this value.
 const BASE_DELAY_MS: u64 = 1_000;
@@ -48,7 +48,7 @@ impl Backoff {
     }
 }
 
-/// Returns `unit * 2^times`, capped at `max`.
+/// Returns `base * 2^exponent`, capped at `max`.
 fn exponential_delay(unit: u64, times: u32, max: u64) -> u64 {
     2u64.checked_pow(times).and_then(|factor| unit.checked_mul(factor)).unwrap_or(max).min(max)
 }

@@ -31,7 +31,7 @@ pub struct DiagnosisInput<'a> {
     pub probe: ConnectionProbe,
     /// Problems with the server addresses that this cluster puts in its peering tokens.
     pub address_problems: Vec<String>,
-    /// Name to suggest to the peer for this cluster in a new token: the local datacenter.
+    /// Name that the peer should use for this cluster in suggested commands: the local datacenter.
     pub local_name: &'a str,
     /// Local DNS domain, without a trailing dot.
     pub domain: &'a str,
@@ -48,7 +48,7 @@ pub enum ConnectionProbe {
     Responsive,
     /// A stream is open, but the peer did not respond on it.
     Unresponsive,
-    /// This cluster is the dialer and could not connect. Holds the cause for each address.
+    /// This cluster is the dialer and could not connect. Holds one finding per failed address.
     DialFailed(Vec<Finding>),
     /// The peer is the dialer and has no open stream.
     AwaitingDialer,
@@ -107,7 +107,7 @@ struct ReportContext<'a> {
     store: &'a Store,
     peer: &'a str,
     partition: &'a str,
-    /// The peer's name for its own partition of this peering; empty if not yet known.
+    /// Partition of this peering in the peer cluster; empty if not yet known.
     remote_partition: &'a str,
     local_name: &'a str,
     is_dialer: bool,

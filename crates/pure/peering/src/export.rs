@@ -72,8 +72,9 @@ impl ProxyPlan<'_> {
         ServiceName::parse(self.service, &self.identity.partition)
     }
 
-    /// Returns the service name as it appears in the responder's certificate. It can differ in case
-    /// from the exported name, because sidecars match their service case-insensitively.
+    /// Returns the service name as it appears in the certificate that `endpoint` presents. It can
+    /// differ in case from the exported name, because sidecars match their service
+    /// case-insensitively.
     fn certificate_name(&self, endpoint: &CheckServiceNode) -> ServiceName {
         let service = &endpoint.service;
         let name = match &*service.kind {
@@ -124,7 +125,7 @@ impl ProxyPlan<'_> {
     fn instance(&self, index: usize, endpoint: &CheckServiceNode) -> WireInstance {
         let bare = bare_name(self.service);
         let proxy = proxy_name(bare);
-        // An instance without an ID gets no instance number.
+        // If the endpoint has no service ID, the name is used without an `-instance-N` suffix.
         let numbered = |name: &str| match endpoint.service.id.is_empty() {
             true => name.to_owned(),
             false => format!("{name}-instance-{index}"),

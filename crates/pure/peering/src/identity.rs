@@ -46,7 +46,8 @@ impl ServiceName {
 }
 
 impl fmt::Display for ServiceName {
-    /// Formats the name as used in resource IDs and service lists; the inverse of [`Self::parse`].
+    /// Formats the name as used in resource IDs and service lists. Partition and namespace are
+    /// omitted in the default namespace.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if &*self.namespace != DEFAULT {
             write!(f, "{}/{}/", self.partition, self.namespace)?;

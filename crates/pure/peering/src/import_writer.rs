@@ -76,7 +76,7 @@ pub struct ImportWriter {
     steps: VecDeque<ImportStep>,
 }
 
-/// Commands that together complete a set of tickets.
+/// Commands that together complete one or more import requests, identified by their tickets.
 #[derive(Debug)]
 struct Batch {
     tickets: Vec<Ticket>,
@@ -258,7 +258,7 @@ impl ImportWriter {
             .collect();
     }
 
-    /// Handles the store rejecting this stream's epoch: the peering was deleted, or a newer stream
+    /// Handles a write that the store rejected because the peering was deleted or a newer stream
     /// superseded this one.
     fn on_stale_epoch(&mut self, store: &Store) {
         let row = store.peering_with_id(&self.options.id);

@@ -232,7 +232,8 @@ impl Link {
                 }
                 match heartbeat.proof {
                     Some(proof) => self.on_proof(&proof, now),
-                    // A proof request does not imply that the peer has unsent data.
+                    // A heartbeat without a proof means that the peer has unsent data, unless the
+                    // heartbeat is a proof request.
                     None => self.status.proof_withheld |= heartbeat.ask == 0,
                 }
             }
@@ -242,7 +243,8 @@ impl Link {
         }
     }
 
-    /// Queues a proof request, replacing any unsent one: the latest covers all waiters.
+    /// Queues a proof request, replacing any unsent one, because the proof for the latest request
+    /// also satisfies the earlier ones.
     fn request_proof(&mut self, number: u64) {
         if self.phase != Phase::Running {
             return;
@@ -333,14 +335,16 @@ impl Link {
         }
     }
 
-    /// Half-closes the stream on a dialer. An acceptor's side closes with the gRPC status.
+    /// Half-closes the stream on a dialer. Does nothing on an acceptor, whose side closes when it
+    /// returns the gRPC status.
     fn half_close(&mut self) {
         if self.remote_id.is_some() {
             self.effects.push_back(Effect::HalfClose);
         }
     }
 
-    /// Stops importing and exporting. Import effects that the caller has not polled are dropped.
+    /// Stops importing and exporting and enters the draining phase. Import effects that the caller
+    /// has not polled are dropped.
     fn drain(&mut self, now: u64) {
         self.discard_pending();
         self.phase = Phase::Draining { until: now.saturating_add(DRAIN_MS) };

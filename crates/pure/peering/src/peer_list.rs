@@ -57,8 +57,8 @@ impl PeerList {
         self.entries.get_next(&first).is_some_and(|(entry, _)| entry.folded == *folded)
     }
 
-    /// Returns `true` if a stored service survives this list: it is listed, or is the sidecar proxy
-    /// of a listed service. Lists never name proxies.
+    /// Returns `true` if a stored service is retained when this list is applied: it is listed, or
+    /// is the sidecar proxy of a listed service. Lists never name proxies.
     pub(crate) fn keeps(&self, folded: &QualifiedName) -> bool {
         let service =
             |name: &str| QualifiedName { namespace: folded.namespace.clone(), name: name.into() };
@@ -118,7 +118,8 @@ mod tests {
     }
 
     proptest! {
-        /// `ServiceList` defines the semantics with which logs from earlier releases are replayed.
+        /// The result must match `ServiceList`, which is used to replay Raft logs written by
+        /// earlier releases.
         #[test]
         fn agrees_with_service_list(names in collection::vec(name(), 0..8), lookup in name()) {
             let reference: ServiceList = names.iter().collect();

@@ -18,8 +18,8 @@ const MAX_EMPTY_SERVICES: usize = 65_536;
 /// Digest of one resource, or the XOR of several.
 pub(crate) type Digest = u128;
 
-/// Digest of a service without instances. Zero, because sending it or not leaves the peer with the
-/// same data.
+/// Digest of a service without instances. It is zero so that the sum is the same whether or not
+/// such a service was sent; the peer stores nothing in either case.
 const EMPTY_DIGEST: Digest = 0;
 
 /// Computes the digest of one resource.
@@ -154,7 +154,8 @@ impl ImportedDigests {
         }
     }
 
-    /// Records a committed list, dropping the services that it does not keep.
+    /// Records a committed list and drops the digests of services that are neither listed nor
+    /// proxies of a listed service.
     pub(crate) fn retain(&mut self, list: &PeerList) {
         for name in self.pruning.advance(list).unwrap_or_else(|| self.all_names(list)) {
             let key = ProofKey::Service(name.clone());

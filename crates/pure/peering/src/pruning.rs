@@ -9,8 +9,8 @@ use model::QualifiedName;
 
 use crate::{PeerList, identity::qualified_proxy_name};
 
-/// Maximum number of individually tracked names. Beyond this, the next list is compared with
-/// everything.
+/// Maximum number of individually tracked names. Beyond this, the next list is compared with all
+/// imported services.
 const MAX_TRACKED_NAMES: usize = 4_096;
 
 /// Tracks the successive lists of one stream, by [folded](QualifiedName::folded) name. Must be
@@ -18,7 +18,8 @@ const MAX_TRACKED_NAMES: usize = 4_096;
 #[derive(Debug, Default)]
 pub(crate) struct Pruning {
     list: Option<PeerList>,
-    /// Services received since the last list that it does not keep.
+    /// Services received since the last list that are neither on that list nor proxies of a listed
+    /// service.
     unlisted: BTreeSet<QualifiedName>,
 }
 

@@ -1,4 +1,4 @@
-//! Finds stored ACL objects that do not grant what they seem to.
+//! Finds stored ACL objects that are invalid or grant less than they appear to.
 
 use auth::{Method, check_binding_rule};
 use model::{
@@ -31,7 +31,7 @@ pub fn acl_warnings(store: &Store) -> Vec<String> {
         let (namespace, problem) = (&row.value, ascii(&row.value.acl_problem()?));
         let partition = Tenancy::of_partition(&namespace.partition);
         let title = title("namespace", &namespace.name, &partition);
-        Some(format!("{title}: part of its defaults has no effect: {problem}"))
+        Some(format!("{title}: some of its default policies or roles have no effect: {problem}"))
     });
     policies.chain(roles).chain(tokens).chain(methods).chain(rules).chain(namespaces).collect()
 }
@@ -43,7 +43,7 @@ pub(crate) fn binding_rule_warning(store: &Store, rule: &BindingRule) -> Option<
     let method = Method::parse(store.acl_auth_methods.get(&method)?).ok()?;
     let error = check_binding_rule(rule, method.blank_attributes()).err()?;
     Some(format!(
-        "the binding rule {} of {}: it grants nothing, and may fail logins, until it is updated: {}",
+        "the binding rule {} of {}: it grants nothing and may cause logins to fail until it is updated: {}",
         ascii(&rule.id),
         title("auth method", &rule.auth_method, &rule.tenancy()),
         ascii(&error.0),

@@ -74,7 +74,8 @@ impl Store {
             return Applied { reply: reply.clone(), touched: Vec::new() };
         }
         let validates_before_writing = envelope.command.validates_before_writing();
-        // Debug builds always take the rollback copy, to assert that such commands wrote nothing.
+        // Debug builds always take the rollback copy, to assert that a command which validates
+        // before writing changed nothing when it was rejected.
         let before = (cfg!(debug_assertions) || !validates_before_writing).then(|| self.clone());
         let mut transaction = Transaction { wall_clock, ..Transaction::new(self) };
         let result = run(&mut transaction, &envelope.command);

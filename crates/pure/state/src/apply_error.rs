@@ -28,7 +28,8 @@ pub enum ApplyError {
     )]
     UnknownNamespace { partition: Str, namespace: Str },
     /// A write targets a partition or namespace that is being deleted.
-    #[error("{kind} \"{name}\" is being deleted; wait until it is gone to create it again")]
+    #[error("{kind} \"{name}\" is being deleted; wait for the deletion to finish before creating it \
+         again")]
     TenancyDeleting {
         /// `partition` or `namespace`.
         #[serde(rename = "noun")]
@@ -44,14 +45,14 @@ pub enum ApplyError {
         name: Str,
     },
     /// The default partition or namespace cannot be changed or deleted.
-    #[error("the {0} \"default\" is built in: it can be neither changed nor deleted")]
+    #[error("the {0} \"default\" is built in and cannot be changed or deleted")]
     TenancyBuiltin(Str),
     /// Invalid partition or namespace name.
     #[error("{0}")]
     TenancyName(String),
     /// An import would exceed the per-peer size limit.
     #[error(
-        "import refused: the peer's services would take {bytes} bytes here, one peer may take {limit}; export fewer of them"
+        "import rejected: the peer's services would use {bytes} bytes, which exceeds the per-peer limit of {limit}; export fewer services"
     )]
     PeerTooLarge {
         /// Approximate size including this import, in bytes.
@@ -59,7 +60,7 @@ pub enum ApplyError {
         /// Maximum size, in bytes.
         limit: u64,
     },
-    #[error("unknown peering \"{0}\"; it may have been deleted meanwhile")]
+    #[error("unknown peering \"{0}\"; it may have been deleted")]
     UnknownPeering(Str),
     #[error("failed to write peering: cannot write to peering that is marked for deletion")]
     MarkedForDeletion,
@@ -71,7 +72,7 @@ pub enum ApplyError {
     /// A token was requested for a peering in which this cluster is the dialer.
     #[error("cannot create peering with name: \"{0}\"; there is already an established peering")]
     IsDialer(Str),
-    /// Establishing uses the name of a peering in which this cluster is the acceptor.
+    /// The name given to establish belongs to a peering in which this cluster is the acceptor.
     #[error(
         "cannot create peering with name: \"{0}\"; there is an existing peering expecting to be dialed"
     )]
@@ -82,7 +83,7 @@ pub enum ApplyError {
     #[error("invalid peering stream secret")]
     StreamSecret,
     /// An import from a superseded stream, or for a deleted peering.
-    #[error("import refused: a newer stream of this peering has begun, or the peering was deleted")]
+    #[error("import rejected: a newer stream has started for this peering, or the peering was deleted")]
     StaleEpoch,
     #[error(transparent)]
     Acl(#[from] AclApplyError),

@@ -14,11 +14,11 @@ pub(crate) const PEERING_TOMBSTONES: u32 = 3;
 /// revalidated when their services' protocols change.
 pub(crate) const GATEWAYS: u32 = 4;
 
-/// From this version on, a node ID that is registered under a new name replaces the old node.
+/// First version in which registering a node ID under a new name replaces the old node.
 pub(crate) const NODE_RENAMES: u32 = 5;
 
-/// From this version on, the failover targets and redirects of a discovery chain are limited, and
-/// so is the size of all chains that one write affects.
+/// First version that limits the failover targets and redirects of a discovery chain, and the total
+/// size of the chains that one write affects.
 pub(crate) const CHAIN_DETOURS: u32 = 5;
 
 /// First version in which a recursive KV delete leaves a single tombstone.
@@ -27,8 +27,8 @@ pub(crate) const ONE_TOMBSTONE: u32 = 4;
 /// First version in which mesh services have virtual IPs.
 pub(crate) const VIRTUAL_ADDRESSES: u32 = 4;
 
-/// From this version on, a log entry can carry the leader's wall clock beside the log time, and a
-/// restore limits the lock delays that it brings.
+/// First version in which a log entry can carry the leader's wall clock in addition to the log
+/// time, and a restore caps the restored lock delays.
 pub const WALL_CLOCK: u32 = 5;
 
 /// Expands to a command's serialized name: its identifier, or the legacy name given.

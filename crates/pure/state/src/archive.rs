@@ -37,7 +37,7 @@ const CONSUL_VERSION: u64 = 1;
 pub struct ArchiveMeta {
     /// Version of the format of `state.bin`.
     pub version: u64,
-    /// `<term>-<index>-<milliseconds since 1970>`
+    /// Snapshot ID, in the form `<term>-<index>-<Unix milliseconds>`.
     #[serde(rename = "ID")]
     pub id: String,
     /// Index of the last command.

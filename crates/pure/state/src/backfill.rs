@@ -23,7 +23,8 @@ pub(crate) fn fill_derived_indexes(store: &mut Store) {
     store.config_index.refresh(&store.config);
     fill_node_id_index(store);
     if store.checks_by_status.is_pristine() {
-        // Earlier deletions are unknown, so no result may have an index below the newest change.
+        // The indexes of earlier deletions are unknown, so no query may report an index below that
+        // of the newest change.
         store.checks_by_status.floor = store.checks.max_index();
         for (key, row) in &store.checks.rows {
             let Some([partition, peer, node, ..]) = key.parts_exact::<5>() else { continue };

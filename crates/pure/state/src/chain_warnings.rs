@@ -11,7 +11,7 @@ pub fn chain_warnings(store: &Store) -> Vec<String> {
     let broken = broken_chains(&store.config).into_iter();
     let warnings = broken.map(|(service, problem)| {
         let text = format!(
-            "the config entries of the service \"{}\" are kept, but its discovery chain cannot be read until they are changed: {}",
+            "the config entries of the service \"{}\" are kept, but its discovery chain cannot be compiled until they are fixed: {}",
             sanitize_name(&service.to_string()),
             problem.0
         );

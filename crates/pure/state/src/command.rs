@@ -26,12 +26,12 @@ pub const NODE_GRACE: u64 = 24 * 60 * 60 * 1_000;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[allow(
     clippy::large_enum_variant,
-    reason = "commands are made, encoded and dropped one at a time"
+    reason = "commands are created, encoded and dropped one at a time"
 )]
 pub enum Command {
     /// Writes a node, an instance and checks to the catalog. Identical rows keep their index.
     Register(Registration),
-    /// Removes a check, an instance or a node; unknown targets are no error.
+    /// Removes a check, an instance or a node. An unknown target is not an error.
     Deregister(Deregistration),
     /// Writes a key. With `cas`, only if the stored `ModifyIndex` matches (0: only if the key does
     /// not exist).
@@ -46,7 +46,7 @@ pub enum Command {
     KvDelete {
         tenancy: Tenancy,
         key: Str,
-        /// Check-and-set index; not with `recurse`.
+        /// Check-and-set index. Ignored if `recurse` is set.
         #[serde(default)]
         cas: Option<u64>,
         /// Deletes all keys with the prefix `key`.
@@ -62,7 +62,7 @@ pub enum Command {
     /// Writes a key and unlocks it. Replies `Bool(false)` if the entry's session does not hold the
     /// lock.
     KvRelease {
-        /// As for [`Self::KvAcquire`].
+        /// The key with its tenancy and the session; indexes in it are ignored.
         entry: KvEntry,
     },
     /// Creates a session with a fresh ID.
@@ -116,7 +116,7 @@ pub enum Command {
     },
     /// Writes a v2 API service export. Replies `Bool(false)` on a `cas` mismatch.
     ServiceExportPut {
-        /// The row; a stored one keeps its `uid`.
+        /// The export. An existing export keeps its `uid`.
         export: ServiceExport,
         /// Check-and-set index.
         #[serde(default)]
@@ -171,9 +171,9 @@ pub enum Command {
     /// Records a generated peering token: creates the acceptor's row if needed and stores the
     /// establishment secret.
     PeeringGenerate {
-        /// The row if the peering is new.
+        /// The row to store if the peering is new.
         peering: StoredPeering,
-        /// The token's secret; replaces the one of an earlier token.
+        /// The token's establishment secret, which replaces that of any earlier token.
         establishment: Secret<String>,
     },
     /// Exchanges the single-use establishment secret for a stream secret. The new secret stays
@@ -186,8 +186,9 @@ pub enum Command {
         /// Newly issued stream secret.
         pending: Secret<String>,
     },
-    /// A stream presented the pending secret: it becomes the active one, in one commit with the row
-    /// (peering/T-36), so that no crash leaves a peering without a valid secret.
+    /// Promotes the pending stream secret to active after a stream presents it. The secret and the
+    /// peering row are written in one commit (peering/T-36), so a crash cannot leave a peering
+    /// without a valid secret.
     PeeringPromote {
         /// Local peering ID.
         id: Str,
@@ -196,9 +197,11 @@ pub enum Command {
         /// Partition and datacenter reported by the dialer.
         remote: RemoteInfo,
     },
-    /// The dialer exchanged its token: writes the row and the stream secret in one commit.
+    /// Writes the dialer's peering row and stream secret in one commit, after it has exchanged its
+    /// token.
     PeeringEstablish {
-        /// The row; a stored one of that name keeps its id, meta and indexes.
+        /// The peering row. An existing dialer with that name keeps its ID and create index, and
+        /// its metadata unless new metadata is given.
         peering: StoredPeering,
         /// Secret used to open streams.
         active: Secret<String>,
@@ -210,7 +213,7 @@ pub enum Command {
         /// Peering name, case-insensitive.
         name: Str,
     },
-    /// The peer deleted the peering.
+    /// Marks a peering as terminated because the peer deleted it.
     PeeringTerminate {
         /// Local peering ID.
         id: Str,
@@ -240,7 +243,7 @@ pub enum Command {
         id: Str,
         /// Epoch of the originating stream.
         epoch: u64,
-        /// Not empty.
+        /// New server addresses. An empty list is ignored.
         addresses: Vec<Str>,
     },
     /// Starts a new import epoch and replies `Index(epoch)`. Imports from earlier epochs are then
@@ -269,13 +272,13 @@ pub enum Command {
         id: Str,
         /// Epoch of the originating stream.
         epoch: u64,
-        /// Names of services.
+        /// Names of the services to keep.
         services: Vec<QualifiedName>,
     },
     /// Removes the tombstones of rows deleted at or before `index`.
     #[serde(rename = "ReapGraves")]
     ReapTombstones {
-        /// Inclusive.
+        /// Highest index to reap, inclusive.
         index: u64,
     },
     /// Changes ACL objects.
@@ -353,12 +356,12 @@ pub struct ImportedService {
     pub namespace: Str,
     pub name: Str,
     pub instances: Vec<CheckServiceNode>,
-    /// The range of stored instances that this part replaces, as node name and service id in lower
-    /// case: from `from` (inclusive) to `until` (exclusive); `None` is the beginning or the end.
-    /// Stored instances in the range that are not written are removed.
+    /// Inclusive start of the range of stored instances that this part replaces, as lowercase node
+    /// name and service ID. `None` means unbounded. Stored instances in the range that are not in
+    /// `instances` are removed.
     #[serde(default)]
     pub from: Option<(Str, Str)>,
-    /// See [`Self::from`].
+    /// Exclusive end of the range that starts at [`Self::from`]. `None` means unbounded.
     #[serde(default)]
     pub until: Option<(Str, Str)>,
 }

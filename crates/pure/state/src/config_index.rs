@@ -25,8 +25,8 @@ pub(crate) struct ConfigIndex(Arc<Contents>);
 struct Contents {
     /// The indexed version of the table's rows.
     rows: OrdMap<Key, Row<ConfigEntry>>,
-    /// By (group, key in the table). A group is (kind), or (kind, partition, namespace, lower-case
-    /// name) of a service that the entry leads to.
+    /// Entries keyed by group and table key. A group is either a kind, or a kind plus the
+    /// partition, namespace and lowercase name of a service that the entry references.
     groups: OrdMap<(Key, Key), Arc<ConfigEntry>>,
 }
 

@@ -12,7 +12,7 @@ use crate::{ArchiveError, ArchiveSource, framing::Values};
 /// Maximum number of msgpack values in one record. Each takes about 50 bytes when it is decoded.
 const MAX_RECORD_ITEMS: u64 = 2 << 20;
 
-/// The types of records.
+/// Record type codes.
 pub(crate) mod kinds {
     pub(crate) const REGISTER: u8 = 0;
     pub(crate) const KEY: u8 = 2;

@@ -24,8 +24,8 @@ pub struct RequestId(pub u64, pub u64);
 pub struct Envelope {
     /// [`FORMAT`] of the writer.
     pub format: u16,
-    /// The log time: milliseconds since the Unix epoch by a clock that measures durations. It does
-    /// not follow steps of the wall clock.
+    /// Log time, in milliseconds since the Unix epoch. It comes from a monotonic clock and does not
+    /// follow steps of the wall clock.
     pub now: u64,
     /// Generated once per client request.
     pub request_id: RequestId,
@@ -49,14 +49,14 @@ pub enum StoredBytesError {
     /// Corrupt, or not written by Proconsul.
     #[error("stored command cannot be read: {0}")]
     Damaged(String),
-    /// Written by a newer release.
+    /// The command was introduced by a newer release.
     #[error(
-        "stored command \"{name}\" is not known to this release; start the newer release again"
+        "stored command \"{name}\" is not supported by this release; run the newer release"
     )]
     UnknownCommand { name: String },
-    /// Written by a newer release.
+    /// The encoding format is newer than this release supports.
     #[error(
-        "stored command has format {found}, this release reads up to {FORMAT}; start the newer release again"
+        "stored command uses format {found}, but this release supports up to {FORMAT}; run the newer release"
     )]
     Newer {
         /// The writer's format.
@@ -171,7 +171,7 @@ mod tests {
         assert_eq!(Envelope::decode(&future_envelope(FORMAT, "FoldSpace")), Err(unknown.clone()));
         assert_eq!(
             unknown.to_string(),
-            "stored command \"FoldSpace\" is not known to this release; start the newer release again"
+            "stored command \"FoldSpace\" is not supported by this release; run the newer release"
         );
         let newer = StoredBytesError::Newer { found: FORMAT + 1 };
         assert_eq!(Envelope::decode(&future_envelope(FORMAT + 1, &put)), Err(newer));

@@ -40,10 +40,10 @@ pub struct Execution {
 /// Result of executing a prepared query.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Executed {
-    /// The service that was looked for.
+    /// Name of the queried service.
     pub service: Str,
     pub namespace: Str,
-    /// The instances, the best first.
+    /// Matching instances, in order of preference.
     pub nodes: Vec<CheckServiceNode>,
     /// DNS TTL as a Go duration. May be empty.
     pub ttl: Str,
@@ -82,12 +82,12 @@ impl Query for Execution {
         true
     }
 
-    /// Each execution has its own seed, so no two are equal.
+    /// Returns `false`: each execution has its own shuffle seed, so no two requests are equal.
     fn is_cacheable(&self) -> bool {
         false
     }
 
-    /// The rows are watched one by one, and so are charged already.
+    /// Returns 0: the rows are watched individually, so they are already counted as dependencies.
     fn row_count(_: &Self::Output) -> usize {
         0
     }

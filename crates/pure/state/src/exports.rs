@@ -240,7 +240,7 @@ fn typical_services(reader: &Reader<'_>, partition: &str, namespace: &str) -> Ve
         .collect()
 }
 
-/// The elements of an `exported-services` entry.
+/// Returns the services listed in an `exported-services` entry.
 fn elements(entry: Option<&ConfigEntry>) -> &[ExportedService] {
     match entry {
         Some(ConfigEntry::ExportedServices(entry)) => &entry.services,

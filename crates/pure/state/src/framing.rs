@@ -21,7 +21,7 @@ impl<'r> Values<'r> {
         Self(BufReader::with_capacity(64 << 10, from))
     }
 
-    /// The next byte; `None` at the end of the stream.
+    /// Reads the next byte, or returns `None` at the end of the stream.
     pub(crate) fn byte(&mut self) -> io::Result<Option<u8>> {
         let byte = self.0.fill_buf()?.first().copied();
         self.0.consume(usize::from(byte.is_some()));
@@ -44,7 +44,8 @@ impl<'r> Values<'r> {
         }
     }
 
-    /// Appends the encoding of the next value, which may consist of `max_items` values in all.
+    /// Appends the encoding of the next value to `to`. The value may consist of at most `max_items`
+    /// values, including nested ones.
     pub(crate) fn copy(&mut self, to: &mut Vec<u8>, max_items: u64) -> io::Result<()> {
         self.transfer(to, MAX_ROW_BYTES, max_items)
     }
@@ -54,7 +55,8 @@ impl<'r> Values<'r> {
         self.transfer(&mut io::sink(), u64::MAX, u64::MAX)
     }
 
-    /// Iterative, so that nesting costs no stack.
+    /// Copies the next value to `to` within the given limits. It iterates rather than recursing, so
+    /// deep nesting cannot overflow the stack.
     fn transfer(&mut self, to: &mut dyn Write, max_bytes: u64, max_items: u64) -> io::Result<()> {
         let (mut done, mut items, mut size) = (0_u64, 1_u64, 0_u64);
         while done < items {

@@ -5,8 +5,8 @@ use std::{fmt, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 
-/// Ends a part. Smaller than an escaped NUL and than any other byte, so `("a", …)` sorts before
-/// `("a\0", …)` and that before `("ab", …)`.
+/// Terminator of a part. It sorts before an escaped NUL and before any other byte, so `("a", …)` <
+/// `("a\0", …)` < `("ab", …)`.
 const END: [u8; 2] = [0, 1];
 const ESCAPED_NUL: [u8; 2] = [0, 0xff];
 
@@ -119,7 +119,7 @@ impl Key {
         self.0.split_last().map(|(_, rest)| Self(rest.into()))
     }
 
-    /// The parts, if there are exactly `N`.
+    /// Returns the parts if there are exactly `N`.
     pub(crate) fn parts_exact<const N: usize>(&self) -> Option<[String; N]> {
         self.parts().try_into().ok()
     }

@@ -50,18 +50,18 @@ pub(crate) fn node_key(scope: &Scope, node: &str) -> Key {
     Key::of(&[&scope.partition, &scope.peer, &fold(node)])
 }
 
-/// The index row of a node under its ID; `None` unless that has the length of a UUID. Peers may
-/// send any text as an ID.
+/// Returns a node's key in `nodes_by_id`, or `None` if `id` does not have the length of a UUID.
+/// Peers may send any text as an ID.
 pub(crate) fn node_id_key(scope: &Scope, id: &str, node: &str) -> Option<Key> {
     (id.len() == 36).then(|| Key::of(&[&scope.partition, &scope.peer, &fold(id), &fold(node)]))
 }
 
-/// The prefix of the index rows of all nodes whose IDs start with `start`.
+/// Returns the `nodes_by_id` prefix of all nodes whose IDs start with `start`.
 pub(crate) fn node_id_prefix(scope: &Scope, start: &str) -> Key {
     Key::with_partial(&[&scope.partition, &scope.peer], &fold(start))
 }
 
-/// The node that an index row of `nodes_by_id` points to.
+/// Converts a `nodes_by_id` key to the node's key.
 pub(crate) fn node_of_id_index(index: &Key) -> Option<Key> {
     index.pick::<4>(&[0, 1, 3])
 }
@@ -101,7 +101,7 @@ pub(crate) fn instance_check_key(scope: &Scope, node: &str, check: &HealthCheck)
     Key::of(&[partition, peer, &fold(node), namespace, &id, &fold(&check.check_id)])
 }
 
-/// The check that an index row of `checks_by_instance` points to.
+/// Converts a `checks_by_instance` key to the check's key.
 pub(crate) fn check_key_of_index(index: &Key) -> Option<Key> {
     index.pick::<6>(&[0, 1, 2, 3, 5])
 }
@@ -118,7 +118,7 @@ pub(crate) fn status_prefix(scope: &Scope, status: &str) -> Key {
     Key::of(&[&scope.partition, &scope.peer, status])
 }
 
-/// The check that an index row of `checks_by_status` points to.
+/// Converts a `checks_by_status` key to the check's key.
 pub(crate) fn check_key_of_status(index: &Key) -> Option<Key> {
     index.pick::<6>(&[0, 1, 3, 4, 5])
 }
@@ -144,12 +144,12 @@ pub(crate) fn kind_prefix(scope: &Scope, kind: &str) -> Key {
     Key::of(&[&scope.partition, &scope.peer, kind])
 }
 
-/// The instance that an index row by name or by destination points to.
+/// Converts a `services_by_name` or `services_by_destination` key to the instance's key.
 pub(crate) fn instance_of_name_index(index: &Key) -> Option<Key> {
     index.pick::<6>(&[0, 1, 4, 2, 5])
 }
 
-/// The instance that an index row by kind points to.
+/// Converts a `services_by_kind` key to the instance's key.
 pub(crate) fn instance_of_kind_index(index: &Key) -> Option<Key> {
     index.pick::<7>(&[0, 1, 5, 3, 6])
 }

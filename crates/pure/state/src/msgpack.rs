@@ -62,7 +62,7 @@ impl Write for Sink<'_> {
         self.write_all(bytes).map(|()| bytes.len())
     }
 
-    // Called for every field of every type.
+    // Not inlined, to limit code size: it is called for every field of every type.
     #[inline(never)]
     fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
         if self.buffer.len() + bytes.len() > BLOCK {
@@ -112,7 +112,7 @@ mod tests {
     }
 
     fn shapes() -> impl Strategy<Value = Shape> {
-        // Shifted, so that every width of an integer occurs.
+        // The integers are shifted so that every encoded width occurs.
         let numbers = (any::<i64>(), any::<u64>(), 0..64_u32, -1e9..1e9_f32, -1e9..1e9_f64);
         let fields = (".{0,300}", prop::collection::vec(any::<u8>(), 0..300), any::<bool>());
         let leaves = prop_oneof![
@@ -155,7 +155,7 @@ mod tests {
             let mut bytes = rmp_serde::to_vec_named(&shape).unwrap();
             *at.get_mut(&mut bytes) = byte;
             if let Ok(decoded) = read::<Shape>(&bytes) {
-                // As text, because NaN does not equal itself.
+                // Compare as text, because NaN does not equal itself.
                 let reference = rmp_serde::from_slice::<Shape>(&bytes).unwrap();
                 prop_assert_eq!(format!("{decoded:?}"), format!("{reference:?}"));
             }

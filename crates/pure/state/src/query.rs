@@ -75,17 +75,18 @@ pub trait Query: Clone + Debug + Eq + Hash + Send + Sync + 'static {
     /// Computes the result, which must hold only data that the reader's permissions allow.
     fn run(&self, reader: &Reader<'_>, leader: &dyn LeaderView) -> Self::Output;
 
-    /// Permissions without which the query is denied.
+    /// Returns the permissions without which the query is denied.
     fn required_permissions(&self, key_list: KeyListPolicy) -> Required;
 
-    /// If false, every caller with the required permissions gets the unfiltered result.
+    /// Returns `true` if results are filtered by ACLs. Otherwise every caller with the required
+    /// permissions gets the unfiltered result.
     fn is_filtered(&self) -> bool;
 
-    /// If true, the result is cached even for non-blocking reads. That does not pay for a lookup
-    /// that is as fast as the cache. Blocking reads always use the cache.
+    /// Returns `true` if the result is cached even for non-blocking reads. Caching is not
+    /// worthwhile for a lookup that is as fast as the cache. Blocking reads always use the cache.
     fn is_cacheable(&self) -> bool;
 
-    /// Approximate size of a result, charged to the cache's budget.
+    /// Returns the approximate size of a result, in rows, which is charged to the cache's budget.
     fn row_count(output: &Self::Output) -> usize;
 
     /// Returns `true` only if filtering would certainly change nothing, which saves a second run.
@@ -101,7 +102,7 @@ pub trait Query: Clone + Debug + Eq + Hash + Send + Sync + 'static {
         None
     }
 
-    /// The secret of a stored token whose permissions replace the caller's.
+    /// Returns the secret of a stored token whose permissions replace the caller's.
     fn token_override(&self, _store: &Store) -> Option<Secret<String>> {
         None
     }
@@ -117,10 +118,11 @@ pub trait StoreQuery: Clone + Debug + Eq + Hash + Send + Sync + 'static {
     /// Reads the rows regardless of ACLs.
     fn read(&self, reader: &Reader<'_>) -> Self::Rows;
 
-    /// Permissions without which the query is denied. Most lists need none and are filtered.
+    /// Returns the permissions without which the query is denied. Most lists need none and are
+    /// filtered.
     fn permissions(&self, key_list: KeyListPolicy) -> Required;
 
-    /// The filter for callers who have the required permissions.
+    /// Returns the filter for callers who have the required permissions.
     fn filter(&self) -> Filter<Self>;
 
     /// See [`Query::row_count`].
@@ -168,10 +170,10 @@ impl<Q: StoreQuery> Query for Q {
 
 /// The result of a [`StoreQuery`]. Its rows are shared with the store.
 pub trait Rows: Clone + Debug + PartialEq + Send + Sync + 'static {
-    /// The result for a reader that lacks the required permissions. It reveals nothing.
+    /// Returns the result for a reader that lacks the required permissions. It reveals nothing.
     fn denied() -> Self;
 
-    /// Number of rows.
+    /// Returns the number of rows.
     fn size(&self) -> usize;
 }
 
@@ -216,10 +218,10 @@ pub enum KeyListPolicy {
 
 /// State that the leader holds in memory rather than in the store.
 pub trait LeaderView {
-    /// The leader's wall clock.
+    /// Returns the leader's wall clock time.
     fn now(&self) -> Timestamp;
 
-    /// The peering with the state and freshness of its stream. Takes constant time.
+    /// Returns the peering with the state and freshness of its stream. Takes constant time.
     fn with_live_state(&self, row: &StoredPeering) -> StoredPeering;
 
     /// Like [`Self::with_live_state`], plus the `StreamStatus` with its lists of services.

@@ -33,7 +33,7 @@ pub(crate) struct CachedReply {
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ReplyCache {
-    /// Oldest first.
+    /// Replies by log index, and thus oldest first.
     by_index: OrdMap<u64, CachedReply>,
     index_of: OrdMap<RequestId, u64>,
     bytes: usize,

@@ -28,12 +28,12 @@ pub enum ArchiveError {
     Damaged(String),
     /// The rows exceed this many bytes in total.
     #[error(
-        "the archive holds more than {0} bytes of data, the maximum for a restore: delete data in its cluster and save it again"
+        "the archive contains more than {0} bytes of data, the maximum for a restore: delete data in the source cluster and save a new snapshot"
     )]
     TooLarge(u64),
-    /// One of its rows exceeds the limits.
+    /// A single row exceeds the size or field limit.
     #[error(
-        "a row of the archive has more than {MAX_ROW_BYTES} bytes or too many fields: delete it in its cluster and save the archive again"
+        "a row of the archive exceeds {MAX_ROW_BYTES} bytes or has too many fields: delete it in the source cluster and save a new snapshot"
     )]
     RowTooLarge,
     /// The operating system could not read the file.

@@ -24,7 +24,7 @@ pub enum SnapshotError {
     Damaged(String),
     /// Written by a newer release.
     #[error(
-        "snapshot has format {found}, this release reads up to {FORMAT}; start the newer release again"
+        "snapshot uses format {found}, but this release supports up to {FORMAT}; run the newer release"
     )]
     Newer {
         /// The writer's format.
@@ -109,8 +109,8 @@ macro_rules! document {
 tables!(document);
 
 impl Document {
-    /// Not generic and not inlined: this is megabytes of code, which would be duplicated in each
-    /// calling crate.
+    /// Decodes a snapshot. It is neither generic nor inlined, because it compiles to megabytes of
+    /// code that would be duplicated in each calling crate.
     #[inline(never)]
     fn read(reader: &mut dyn Read) -> Result<Self, DecodeError> {
         msgpack::read_from(reader)

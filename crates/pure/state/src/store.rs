@@ -69,7 +69,7 @@ macro_rules! store {
 tables!(store);
 
 impl Store {
-    /// Index of the last applied command, 0 before any.
+    /// Returns the index of the last applied command, or 0 if there is none.
     pub const fn index(&self) -> u64 {
         self.index
     }
@@ -86,7 +86,7 @@ impl Store {
         self.replies.get(request)
     }
 
-    /// The leader's clock at the last command, milliseconds since the Unix epoch.
+    /// Returns the log time of the last command, in milliseconds since the Unix epoch.
     pub const fn now(&self) -> u64 {
         self.now
     }

@@ -186,7 +186,7 @@ impl<V> Contents<V> {
         self.rows.get(key).map(|row| &row.value)
     }
 
-    /// Rows whose keys begin with `prefix`, in key order.
+    /// Returns the rows whose keys begin with `prefix`, in key order.
     pub(crate) fn range<'a, 'p>(
         &'a self,
         prefix: &'p Key,
@@ -379,7 +379,7 @@ pub(crate) mod visits {
         ROWS.set(ROWS.get() + 1);
     }
 
-    /// The number of rows that `work` visits.
+    /// Returns the number of rows that `work` visits.
     #[cfg(test)]
     pub(crate) fn of(work: impl FnOnce()) -> usize {
         let before = ROWS.get();

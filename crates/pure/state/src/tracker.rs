@@ -98,7 +98,7 @@ impl<'s> Reader<'s> {
         table.get(key)
     }
 
-    /// All rows whose keys begin with `prefix`.
+    /// Returns all rows whose keys begin with `prefix`, and records the dependency.
     pub(crate) fn range<V>(&self, table: &'s Table<V>, prefix: &Key) -> Vec<(&'s Key, &'s Arc<V>)> {
         let rows: Vec<(&Key, &Row<V>)> = table.range(prefix).collect();
         let newest = rows.iter().map(|(_, row)| row.index).max().unwrap_or(0);
@@ -120,9 +120,11 @@ impl<'s> Reader<'s> {
         tracker.dependencies.push(Dependency { table, key: key.clone(), exact });
         if tracker.dependencies.len() > MAX_DEPENDENCIES {
             let tracker = &mut *tracker;
-            // They may be a few rows that were read repeatedly, such as `proxy-defaults`.
+            // Deduplicate first: the list may hold only a few rows that were read repeatedly, such
+            // as `proxy-defaults`.
             deduplicate(&mut tracker.dependencies);
-            // Otherwise every further row would trigger another sort.
+            // Widen unless the list shrank by half; otherwise every further row could trigger
+            // another sort.
             if tracker.dependencies.len() > MAX_DEPENDENCIES / 2 {
                 widen(&mut tracker.dependencies);
                 tracker.whole_tables =

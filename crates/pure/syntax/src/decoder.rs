@@ -1,15 +1,15 @@
-//! Reading what people write: keys in any official spelling, and every unknown key found and named.
-//! What may stand for a string or a number depends on where it was written: see [`decode`] and
-//! [`read_object`].
+//! Decoder for user-written JSON and HCL values. It accepts keys in every spelling that Consul
+//! accepts and reports each unknown key by its path. [`decode`] applies strict typing, and
+//! [`read_object`] applies weak typing with coercion between strings, numbers and booleans.
 //!
 //! ```
 //! use syntax::decoder::decode;
 //! let body = serde_json::json!({"service_name": "web", "Port": 80});
 //! let read = decode(&body, |fields| (fields.text("ServiceName"), fields.number::<u16>("Port")));
 //! assert_eq!(read, Ok(("web".into(), 80)));
-//! let refused = decode(&serde_json::json!({"Port": "80"}), |fields| fields.number::<u16>("Port"));
+//! let rejected = decode(&serde_json::json!({"Port": "80"}), |fields| fields.number::<u16>("Port"));
 //! let text = r#""Port" expected a number from 0 to 65535, got a string"#;
-//! assert_eq!(refused.unwrap_err().to_string(), text);
+//! assert_eq!(rejected.unwrap_err().to_string(), text);
 //! ```
 
 mod problem;
@@ -43,7 +43,7 @@ pub struct Fields<'a, 'p> {
     path: String,
     typing: Typing,
     remaining: Vec<(&'a str, &'a Value)>,
-    /// Names requested while keys remained, used to suggest corrections for unknown keys.
+    /// Key names that readers have asked for so far, used to suggest corrections for unknown keys.
     requested: Vec<&'static str>,
     problems: &'p mut Vec<Problem>,
 }

@@ -91,7 +91,7 @@ impl fmt::Display for GoDuration {
     }
 }
 
-/// Appends `magnitude` in hours, minutes and seconds, leading zero units left out.
+/// Appends `magnitude` in hours, minutes and seconds, omitting leading units that are zero.
 fn push_clock(text: &mut String, magnitude: u64) {
     let (hours, minutes) = (magnitude / HOUR, magnitude % HOUR / MINUTE);
     if hours > 0 {
@@ -103,7 +103,7 @@ fn push_clock(text: &mut String, magnitude: u64) {
     push_decimal(text, magnitude % MINUTE, SECOND, "s");
 }
 
-/// Appends `size / unit` with as many decimals as it needs, and the unit's name.
+/// Appends `magnitude / unit` with as many decimal places as needed, followed by the unit's name.
 fn push_decimal(text: &mut String, magnitude: u64, unit: u64, name: &str) {
     text.push_str(&(magnitude / unit).to_string());
     let digits = unit.ilog10() as usize;

@@ -5,7 +5,7 @@ use memchr::{memchr, memchr3};
 /// Escapes `<`, `>` and `&` as Go does. In JSON they occur only inside strings, so the whole text
 /// can be scanned.
 pub fn escape_html(bytes: Vec<u8>) -> Vec<u8> {
-    // The bytes of U+2028 and U+2029 begin with 0xe2.
+    // Go also escapes U+2028 and U+2029, whose UTF-8 encodings start with 0xe2.
     let found = [memchr3(b'<', b'>', b'&', &bytes), memchr(0xe2, &bytes)];
     let Some(first) = found.into_iter().flatten().min() else { return bytes };
     let mut result = Vec::with_capacity(bytes.len() + 64);

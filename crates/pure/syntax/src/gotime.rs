@@ -51,14 +51,14 @@ impl GoTime {
         }
     }
 
-    /// Nanoseconds since the Unix epoch; `None` outside the years 1677
-    /// to 2262, as for [`Self::ZERO`].
+    /// Returns the nanoseconds since the Unix epoch, or `None` outside the years 1677 to 2262, such
+    /// as for [`Self::ZERO`].
     pub fn unix_nanos(self) -> Option<i64> {
         let total = i128::from(self.seconds) * i128::from(NANOSECONDS);
         i64::try_from(total + i128::from(self.nanoseconds)).ok()
     }
 
-    /// Whole seconds since the Unix epoch, rounded down.
+    /// Returns the whole seconds since the Unix epoch, rounded down.
     pub const fn unix_seconds(self) -> i64 {
         self.seconds
     }
@@ -112,7 +112,7 @@ impl FromStr for GoTime {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TimeError {
     /// Not RFC 3339.
-    #[error("invalid time {0:?}: write it as 2026-11-22T21:06:24Z")]
+    #[error("invalid time {0:?}: expected an RFC 3339 timestamp such as 2026-11-22T21:06:24Z")]
     Syntax(String),
     /// A date, time or offset component is out of range.
     #[error("invalid time {text:?}: {part} out of range")]

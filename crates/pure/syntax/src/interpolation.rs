@@ -40,7 +40,7 @@ pub enum Problem {
     Function(String),
     #[error("expected {expected}, found {found}")]
     Unexpected { expected: &'static str, found: String },
-    #[error("{0} cannot be calculated")]
+    #[error("cannot evaluate {0}")]
     Calculation(&'static str),
     #[error("expressions are nested too deeply")]
     Depth,
@@ -97,10 +97,10 @@ mod tests {
         for (text, problem) in [
             ("${name.nope}", "unknown variable accessed: name.nope"),
             ("${nope(1)}", "unknown function called: nope"),
-            ("${name.full", "expected \"}\", found the end"),
+            ("${name.full", "expected \"}\", found end of input"),
             ("${}", "expected a value, found \"}\""),
-            ("${1 / 0}", "a quotient cannot be calculated"),
-            ("${\"a\" + 1}", "a sum cannot be calculated"),
+            ("${1 / 0}", "cannot evaluate a division"),
+            ("${\"a\" + 1}", "cannot evaluate an addition"),
         ] {
             assert_eq!(render(text), format!("error: {problem}"), "{text}");
         }

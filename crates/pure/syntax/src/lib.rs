@@ -1,6 +1,7 @@
 //! Parsers for the text formats that Consul inherits from Go and HashiCorp libraries.
 //!
 //! - [`hcl`]: HCL version 1 and its JSON syntax.
+//! - [`decoder`]: decoding of user-written objects, with Consul's key spellings and type coercions.
 //! - [`filter`]: go-bexpr filter expressions.
 //! - [`pattern`] and [`lazy_pattern`]: Go (RE2) regular expressions.
 //! - [`interpolation`]: HIL `${…}` templates.

@@ -133,13 +133,14 @@ impl Pattern {
         self.regex.is_match(text)
     }
 
-    /// Upper bound of the steps of [`Self::is_match`]. A search cannot be interrupted, so this is
-    /// charged before it starts.
+    /// Returns an upper bound on the steps that [`Self::is_match`] takes. A search cannot be
+    /// interrupted, so callers charge this before starting it.
     pub const fn cost(&self, text: &str) -> u64 {
         self.width.saturating_mul(text.len() as u64 + 1)
     }
 
-    /// Upper bound of the steps of [`Self::groups`], which also copies the positions of groups.
+    /// Returns an upper bound on the steps that [`Self::groups`] takes, including the copying of
+    /// capture positions.
     pub const fn cost_of_groups(&self, text: &str) -> u64 {
         self.cost(text).saturating_mul(1 + self.groups as u64 / 8)
     }

@@ -36,11 +36,11 @@ impl Display for EncodingError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self.encoding {
             Encoding::Latin1 => {
-                "the bytes are not UTF-8 but look like Latin-1 or Windows-1252: save the text as UTF-8"
+                "invalid UTF-8, possibly Latin-1 or Windows-1252: save the text as UTF-8"
             }
             Encoding::Utf16 => "the text is invalid UTF-16 at this position: save it as UTF-8",
             Encoding::Utf32 => "the text is UTF-32: save it as UTF-8",
-            Encoding::Binary => "the bytes are not UTF-8, nor any other text",
+            Encoding::Binary => "invalid UTF-8: the content appears to be binary",
         })
     }
 }
@@ -125,12 +125,12 @@ mod tests {
     fn reports_unsupported_encoding_and_position() {
         let (line, column, text) = decode_error(b"x\n\xc3\xbc \xfc");
         assert_eq!((line, column), (2, 3));
-        assert!(text.contains("look like Latin-1 or Windows-1252"), "{text}");
-        assert!(decode_error(b"\x7fELF\x02\xff").2.contains("nor any other text"));
+        assert!(text.contains("possibly Latin-1 or Windows-1252"), "{text}");
+        assert!(decode_error(b"\x7fELF\x02\xff").2.contains("appears to be binary"));
         assert!(decode_error(b"\xff\xfe\0\0x\0\0\0").2.contains("UTF-32"));
         let (line, column, text) = decode_error(b"\xff\xfea\0\n\0\x00\xd8");
         assert!((line, column) == (2, 1) && text.contains("invalid UTF-16"), "{text}");
-        assert_eq!(decode_error(b"\xfe\xff\0a\0").1, 2, "half a character");
+        assert_eq!(decode_error(b"\xfe\xff\0a\0").1, 2, "the input ends in the middle of a code unit");
     }
 
     #[test]

@@ -14,7 +14,7 @@ const OPAQUE: [&str; 4] = ["Arguments", "Config", "Header", "Meta"];
 /// Returns a hint to append to an error that quotes `value`, or an empty string if it has no stray
 /// whitespace.
 pub fn note(value: &str) -> &'static str {
-    if value.trim() == value { "" } else { " (with a space at its beginning or end)" }
+    if value.trim() == value { "" } else { " (with leading or trailing whitespace)" }
 }
 
 /// Returns a warning for the first name or address in `definition` with stray whitespace.
@@ -28,7 +28,8 @@ fn check_value(key: &str, value: &Value) -> Option<String> {
     match value {
         Value::String(text) if text.trim() != text => {
             let (name, text) = (find_key(&NAMES)?, sanitize_name(text));
-            Some(format!("{name} \"{text}\" begins or ends with a space, which is kept; remove it"))
+            Some(format!("{name} \"{text}\" has leading or trailing whitespace, which is not trimmed; \
+                 remove it"))
         }
         Value::Array(items) => items.iter().find_map(|item| check_value(key, item)),
         Value::Object(object) if find_key(&OPAQUE).is_none() => warning(object),
@@ -50,7 +51,8 @@ mod tests {
                 json!({"Name": "a b", "proxy": {"upstreams": [{"destination_peer": "b "}]}})
             )
             .unwrap(),
-            "DestinationPeer \"b \" begins or ends with a space, which is kept; remove it"
+            "DestinationPeer \"b \" has leading or trailing whitespace, which is not trimmed; \
+             remove it"
         );
         assert_eq!(warning_for(json!({"Name": "a", "Token": " x", "Meta": {"name": " x"}})), None);
     }

@@ -20,8 +20,8 @@ impl HtmlSafe for Commands {}
 #[derive(Clone, Debug)]
 struct Fragment {
     text: String,
-    /// The form value that the script substitutes as the user types: a field name, `body`, `flags`,
-    /// `call` or `file`. Empty for static text.
+    /// Name of the form value that the client-side script substitutes as the user types: a field
+    /// name, `body`, `flags`, `call` or `file`. Empty for static text.
     binding: &'static str,
     /// `true` if the value is quoted for a configuration file instead of a shell.
     is_in_file: bool,

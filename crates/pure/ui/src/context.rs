@@ -25,8 +25,8 @@ use crate::{
 pub(crate) struct RenderContext<'a> {
     pub(crate) shell: &'a Shell,
     pub(crate) data: &'a PageData,
-    /// `None` for live updates, where the script fills in ages so that the passage of time alone
-    /// changes nothing.
+    /// Time against which ages are rendered. `None` for live updates, in which the browser fills in
+    /// ages, so that elapsed time alone does not produce an update.
     pub(crate) now: Option<Timestamp>,
     /// The page's [`crate::Parts::fingerprint`].
     pub(crate) mark: &'a str,
@@ -162,7 +162,7 @@ impl RenderContext<'_> {
         self.shell.visitor != Visitor::AclsDisabled
     }
 
-    /// Returns the user's authentication state, for the script.
+    /// Returns the user's authentication state as a keyword for the client-side script.
     pub(crate) const fn visitor(&self) -> &'static str {
         match self.shell.visitor {
             Visitor::AclsDisabled => "anybody",
@@ -180,8 +180,8 @@ impl RenderContext<'_> {
         }
     }
 
-    /// Returns `true` if the user can read none of the page's resources, so an empty list is
-    /// meaningless.
+    /// Returns `true` if the user lacks read access to a resource type that the page needs, so an
+    /// empty list does not mean that nothing exists.
     pub(crate) const fn lacks_read_access(&self) -> bool {
         !self.data.permissions.missing_reads.is_empty()
     }

@@ -91,10 +91,11 @@ pub enum Body {
     },
 }
 
-/// Cache cost of a page, in rows. A page shows a few hundred and holds more.
+/// Estimated cache cost of a page, in rows. A page displays a few hundred rows, but its data may
+/// contain more.
 const PAGE_ROW_COUNT: usize = 1_000;
 
-/// Pages run on the local server only; they are not part of the RPC format.
+/// Page queries run only on the local server and are never sent over RPC.
 impl Query for Page {
     type Output = PageData;
 
@@ -108,7 +109,8 @@ impl Query for Page {
         self.data(reader, &live, leader.now())
     }
 
-    /// Only KV pages can be denied; the others are only filtered.
+    /// Returns the permissions for KV pages. Other pages need none, because their results are
+    /// filtered instead.
     fn required_permissions(&self, key_list: KeyListPolicy) -> Required {
         let tenancy = || self.location.tenancy.clone();
         let to_list = |prefix: Str| {

@@ -1,7 +1,7 @@
 //! Page fragments that update live.
 //!
 //! A template wraps such an element in `<!--[-->` and `<!--]-->`. The element has an `id`, which
-//! the script uses to find the node to replace. Parts can nest.
+//! the client-side script uses to find the DOM node to replace. Parts can nest.
 
 use std::{collections::BTreeMap, fmt::Write};
 

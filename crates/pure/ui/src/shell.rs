@@ -45,7 +45,7 @@ pub enum Visitor {
     InvalidToken,
 }
 
-/// A feature that the operator can enable.
+/// State of a feature that the operator can enable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Toggle {
     On,

@@ -122,7 +122,8 @@ mod tests {
             let is_cut = fields(&bytes[..length]).any(|field| field.is_err());
             assert_eq!(is_cut, Response::decode(&bytes[..length]).is_err(), "{length}");
         }
-        // Field number 0, a group, and an unterminated varint.
+        // Invalid inputs: field number 0, the deprecated group wire type, and an unterminated
+        // varint.
         for bad in [&[0x02, 0][..], &[0x0b, 0x0c], &[0xff; 11]] {
             assert_eq!(fields(bad).collect::<Vec<_>>(), [Err(Malformed)], "{bad:?}");
         }

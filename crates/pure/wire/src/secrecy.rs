@@ -6,7 +6,7 @@ use crate::peerstream::replication_message::Open;
 use crate::peerstream::{ExchangeSecretRequest, ExchangeSecretResponse};
 use crate::service::ServiceDefinition;
 
-/// Formats only whether a secret is set, never its value.
+/// A wrapper whose `Debug` output shows only whether a secret is set, never its value.
 struct Hidden<'a>(&'a str);
 
 impl fmt::Debug for Hidden<'_> {

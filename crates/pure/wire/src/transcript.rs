@@ -13,11 +13,11 @@ use crate::peerstream::ReplicationMessage;
 
 pub use parse::TranscriptError;
 
-/// Consul 1.22 on both sides; ends with the acceptor, which generated the token, deleting the
-/// peering.
+/// A recording of two Consul 1.22 clusters that ends with the acceptor, which generated the token,
+/// deleting the peering.
 pub const GENERATOR_DELETES: &str = include_str!("../tests/data/1.22-generator-deletes.txt");
 
-/// Consul 1.22 on both sides; ends with the dialer deleting the peering.
+/// A recording of two Consul 1.22 clusters that ends with the dialer deleting the peering.
 pub const DIALER_DELETES: &str = include_str!("../tests/data/1.22-dialer-deletes.txt");
 
 /// A parsed recording.

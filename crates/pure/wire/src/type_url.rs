@@ -3,19 +3,19 @@
 //! A type URL serves both as the `ResourceURL` of requests and responses and as the type of the
 //! `Any` payload.
 
-/// A service with all its instances, or a synthetic proxy of one.
+/// Type URL of a service with all its instances, or of a service's synthetic sidecar proxy.
 pub const EXPORTED_SERVICE: &str =
     "type.googleapis.com/hashicorp.consul.internal.peerstream.ExportedService";
 
-/// The names of all exported services. Added in Consul 1.14.
+/// Type URL of the list of all exported service names. Added in Consul 1.14.
 pub const EXPORTED_SERVICE_LIST: &str =
     "type.googleapis.com/hashicorp.consul.internal.peerstream.ExportedServiceList";
 
-/// The CA roots of the sender.
+/// Type URL of the sender's CA roots.
 pub const TRUST_BUNDLE: &str =
     "type.googleapis.com/hashicorp.consul.internal.peering.PeeringTrustBundle";
 
-/// The addresses at which the sender's servers can be dialed.
+/// Type URL of the addresses at which the sender's servers can be dialed.
 pub const SERVER_ADDRESSES: &str =
     "type.googleapis.com/hashicorp.consul.internal.peering.PeeringServerAddresses";
 

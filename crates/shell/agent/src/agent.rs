@@ -244,7 +244,8 @@ impl Agent {
         }
         for problem in self.local().load_files(services, checks).await {
             match problem.error {
-                // A full disk prevents this one registration; the agent starts all the same.
+                // A storage error, such as a full disk, fails only this registration and does not
+                // prevent startup.
                 LocalError::Store(_) => tracing::error!("{problem}"),
                 _ => return Err(problem.into()),
             }
@@ -294,7 +295,8 @@ impl Agent {
         });
     }
 
-    /// Reloads whenever the watcher reports a change; `None` without `auto_reload_config`.
+    /// Reloads the configuration whenever `watcher` reports a change. `watcher` is `None` unless
+    /// `auto_reload_config` is set.
     fn reload_on_changes(&self, watcher: Option<FileWatcher>) {
         let Some(mut watcher) = watcher else { return };
         let agent = self.clone();
@@ -303,7 +305,7 @@ impl Agent {
             while let Some(is_due) = agent.stopping().run_until_cancelled(watcher.poll(tls())).await
             {
                 if is_due && let Err(error) = Box::pin(agent.reload()).await {
-                    tracing::error!(%error, "automatic reload failed; the old configuration stays");
+                    tracing::error!(%error, "automatic reload failed; keeping the previous configuration");
                 }
             }
         });
@@ -407,8 +409,8 @@ impl Agent {
         let certificate = self.server().certificate();
         let tls_configs =
             tls.configs(certificate).map_err(|error| LoadError::Tls(error.to_string()))?;
-        // Changing the partition requires a restart: services are registered in the old one, and
-        // reads must match.
+        // Keep the current partition until a restart: services are registered in it, so reads must
+        // use it too.
         next.node.partition.clone_from(&self.config().node.partition);
         let definitions = FileDefinitions::read(&next)?;
         let FileDefinitions { services, checks, config_entries, .. } = definitions;
@@ -510,7 +512,8 @@ impl Agent {
 
     /// Stops listeners, checks and the server, in that order.
     pub async fn shutdown(&self) {
-        // Remove these first: while we still listen, the files cannot belong to another agent.
+        // Remove the socket files first: while the listeners are open, the paths cannot belong to
+        // another agent.
         drop(self.shared.socket_files.lock().take());
         self.shared.stopping.cancel();
         self.shared.server.stop_streams();

@@ -1,6 +1,6 @@
-//! Agent tokens, from the configuration or set through the API. With
-//! `acl.enable_token_persistence`, the latter are persisted in the data directory and override the
-//! configuration.
+//! Agent tokens, from the configuration or set through the API. Tokens set through the API override
+//! the configured ones, and are persisted in the data directory if `acl.enable_token_persistence`
+//! is set.
 
 mod file;
 

@@ -31,14 +31,15 @@ pub enum StartError {
     },
     /// A DNS port that cannot be bound; the cause names transport and address.
     #[error(
-        "failed to listen for DNS: {cause}; choose another port with ports.dns, or -1 for none"
+        "failed to listen for DNS: {cause}; choose another port with ports.dns, or -1 to \
+         disable DNS"
     )]
     BindDns { cause: io::Error },
     /// The DNS listener cannot be started.
     #[error("failed to start DNS: {0}")]
     Dns(io::Error),
     /// gRPC is configured on a Unix socket, which is unsupported.
-    #[error("gRPC cannot listen on {address}: only IP addresses are supported here")]
+    #[error("gRPC cannot listen on {address}: only IP addresses are supported")]
     UnixGrpc { address: String },
     /// `data_dir` names a file.
     #[error("data_dir {path:?} is not a directory")]
@@ -54,7 +55,7 @@ pub enum StartError {
         process: String,
     },
     /// This agent is already running.
-    #[error("this agent already runs{process}: it has the ports and the data directory \"{}\"", path.display())]
+    #[error("this agent is already running{process}: it holds the ports and the data directory \"{}\"", path.display())]
     AlreadyRunning {
         path: PathBuf,
         /// The holder's PID in parentheses with a leading space, or empty if unknown.
@@ -68,7 +69,7 @@ pub enum StartError {
     Data { path: PathBuf, cause: io::Error },
     /// The file `node-id` is damaged.
     #[error(
-        "{path:?} does not contain a UUID; restore it from a backup, set node_id to the old ID, or remove it and deregister the old node after the start"
+        "{path:?} does not contain a UUID; restore it from a backup, set node_id to the old ID, or remove it and deregister the old node after startup"
     )]
     NodeId { path: PathBuf },
     /// A gossip keyring file is invalid.
@@ -87,7 +88,7 @@ pub enum StartError {
     /// A certificate, key or CA file is invalid.
     #[error(transparent)]
     TlsFile(#[from] crate::TlsFileError),
-    /// The TLS of the listeners cannot be set up.
+    /// TLS cannot be configured for the listeners.
     #[error("failed to set up TLS: {0}")]
     Tls(String),
     /// A service, check or config entry in a configuration file is invalid.
@@ -108,7 +109,7 @@ pub enum StartError {
 
 fn format_addresses(addresses: &[IpAddr]) -> String {
     if addresses.is_empty() {
-        return "none of that family".to_owned();
+        return "none in that address family".to_owned();
     }
     let mut texts: Vec<String> =
         addresses.iter().take(MAX_LISTED_ADDRESSES).map(ToString::to_string).collect();

@@ -6,7 +6,7 @@ use model::event::{MAX_RECENT_EVENTS, UserEvent};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-/// Lamport time of the first user event. Time 1 is the leader's announcement.
+/// Lamport time of the first user event. In Consul, time 1 is taken by the new-leader event.
 const FIRST_LTIME: u64 = 2;
 
 /// Recent user events. Clones share the buffer.

@@ -102,7 +102,7 @@ impl LeafCertCache {
         let found = current.borrow().clone();
         match found {
             Some(leaf) => Ok(leaf),
-            // The index dates from before an agent restart.
+            // Nothing is cached, so the caller's index predates an agent restart.
             None => self.get(caller, service).await,
         }
     }

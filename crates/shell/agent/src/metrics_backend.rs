@@ -74,7 +74,7 @@ pub async fn forward<'q>(
     let request = OutboundRequest { method: Method::GET, uri, headers, body: Bytes::new() };
     match timeout(BACKEND_TIMEOUT, request.send()).await {
         Ok(response) => response.map_err(MetricsProxyError::Failed),
-        Err(_) => Err(MetricsProxyError::Failed(format!("no answer within {BACKEND_TIMEOUT:?}"))),
+        Err(_) => Err(MetricsProxyError::Failed(format!("timed out after {BACKEND_TIMEOUT:?}"))),
     }
 }
 
@@ -87,7 +87,7 @@ pub fn forwardable_headers(headers: &HeaderMap) -> HeaderMap {
     headers
 }
 
-/// Escapes the characters that are invalid in a path (RFC 3986, 3.3).
+/// Characters to percent-encode in a path (RFC 3986, 3.3).
 const PATH: &AsciiSet = &COMPONENT
     .remove(b'/')
     .remove(b':')

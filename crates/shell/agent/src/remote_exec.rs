@@ -25,16 +25,16 @@ const START_FAILURE_CODE: i32 = 255;
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ExecError {
     /// The event payload or the job is malformed.
-    #[error("the {0} cannot be read")]
+    #[error("failed to decode the remote exec {0}")]
     Unreadable(&'static str),
-    /// There is no job, or the agent's token may not read it.
+    /// The job does not exist, or the agent token lacks permission to read it.
     #[error("no job found at {0:?}; the agent token needs read permission on that key")]
     NoJob(String),
-    /// The key cannot be written, for instance because the agent's token may not.
+    /// The key cannot be written, for example because the agent token lacks write permission.
     #[error("cannot write {key:?}: {cause}")]
     Write { key: String, cause: RpcError },
     /// The CLI's session has ended.
-    #[error("the session of the command has ended")]
+    #[error("the remote exec session has ended")]
     SessionEnded,
 }
 

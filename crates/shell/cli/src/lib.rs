@@ -1,7 +1,13 @@
 //! The commands of the `consul` binary except `agent`: flag parsing, the HTTP client, and output.
 //!
-//! A command lives in `src/commands/<group>/<verb>.rs` and returns a [`report::Report`], which only
-//! `report.rs` prints.
+//! [`run()`] looks the command up in the registry, binds its Go-style flags, and runs it on a
+//! single-threaded runtime. A command lives in `src/commands/<group>/<verb>.rs` and returns a
+//! [`report::Report`] or a [`report::Failure`], which only [`report::Console`] prints. Variables,
+//! standard streams and the working directory come from an [`Environment`], so tests can run
+//! commands in-process.
+//!
+//! Help pages, shell completion, the man page and the CLI reference are all generated from the
+//! registry. Output, error messages and exit codes match Consul's, because scripts depend on them.
 
 mod client;
 mod commands;

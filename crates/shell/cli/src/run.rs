@@ -81,7 +81,7 @@ fn run_global_flag(word: &str, environment: &Environment) -> Option<Result<Repor
 fn report_unknown_command(line: &CommandLine, environment: &mut Environment) -> i32 {
     let console = &mut environment.console;
     if let Some(later) = registry::find_unimplemented(&line.words) {
-        let text = format!("`consul {later}` is not part of this version of Proconsul yet.");
+        let text = format!("`consul {later}` is not supported by this version of Proconsul.");
         return console.fail(&Failure::new(text).exit(127));
     }
     if !line.words.is_empty() {
@@ -99,7 +99,7 @@ fn execute(action: Action, argv: Vec<String>, environment: &mut Environment) -> 
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => {
-            let text = format!("Error starting: {error}");
+            let text = format!("Error starting the async runtime: {error}");
             return environment.console.fail(&Failure::new(text));
         }
     };
@@ -123,7 +123,8 @@ fn help_text(entry: &CommandEntry) -> String {
     }
 }
 
-/// A command line, split as Consul does it: help flags apply anywhere before `--`.
+/// A command line, split into global flags, command name and arguments. As in Consul, help flags
+/// apply anywhere before `--`.
 struct CommandLine {
     entry: Option<&'static CommandEntry>,
     /// Leading arguments that could name a command.

@@ -4,7 +4,7 @@ use std::io;
 
 use hyper_util::rt::TokioIo;
 
-/// A connector that hands out one connection, once.
+/// Returns a connector that yields `stream` on the first call and fails afterwards.
 pub fn once<S: Send + 'static>(
     stream: S,
 ) -> impl tower::Service<

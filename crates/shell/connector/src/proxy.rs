@@ -15,13 +15,14 @@ use tower::ServiceExt;
 
 use crate::once::once;
 
-/// The proxy settings of this process, read on first use.
+/// Returns the proxy settings of this process, which are read from the environment on first use.
 pub fn from_env() -> &'static Matcher {
     static PROXIES: OnceLock<Matcher> = OnceLock::new();
     PROXIES.get_or_init(|| matcher(|name| env::var(name).ok()))
 }
 
-/// Reads the variables as Go does: upper case first, and no `ALL_PROXY`.
+/// Builds a proxy matcher from environment variables as Go does: upper-case names take precedence,
+/// and `ALL_PROXY` is ignored.
 pub fn matcher(variable: impl Fn(&str) -> Option<String>) -> Matcher {
     let set = |name: &str| variable(name).filter(|value| !value.is_empty());
     let named = |name: &str| set(name).or_else(|| set(&name.to_lowercase())).unwrap_or_default();
@@ -40,7 +41,7 @@ pub fn for_target(uri: &Uri, proxies: &Matcher) -> Option<Intercept> {
 /// Turns `stream`, a connection to `proxy`, into a `CONNECT` tunnel to the host of `target`.
 ///
 /// # Errors
-/// The proxy refused the tunnel or closed the connection.
+/// Fails if the proxy rejects the tunnel or closes the connection.
 pub async fn tunnel(
     stream: TcpStream,
     proxy: &Intercept,

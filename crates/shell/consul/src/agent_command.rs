@@ -40,7 +40,7 @@ pub(crate) fn run(argv: &[String]) -> i32 {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let runtime = match runtime {
         Ok(runtime) => runtime,
-        Err(error) => return banner::failure(&format!("failed to start threads: {error}")),
+        Err(error) => return banner::failure(&format!("failed to start the async runtime: {error}")),
     };
     let log = match logging::start(&config.logging) {
         Ok(log) => log,

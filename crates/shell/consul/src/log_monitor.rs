@@ -76,9 +76,9 @@ mod tests {
         let feed = LogFeed::default();
         let layer = MonitorLayer(feed.clone()).with_filter(MonitorFilter(feed.clone()));
         let _guard = tracing::subscriber::set_default(tracing_subscriber::registry().with(layer));
-        tracing::info!("before anybody reads");
+        tracing::info!("logged before any subscriber");
         let mut reader = feed.subscribe(Level::INFO);
-        tracing::debug!("too much detail");
+        tracing::debug!("below the requested level");
         tracing::info!(count = 3, name = "x", "said {}", 1);
         let line = reader.next().await.unwrap();
         assert_eq!((line.message.as_str(), line.level), ("said 1", Level::INFO));

@@ -73,7 +73,7 @@ impl ServiceManager {
     fn notify(&self, state: &str) {
         let Some(socket) = &self.socket else { return };
         if let Err(error) = send(socket, state) {
-            tracing::warn!(%error, socket = %socket.display(), "cannot reach the service manager at NOTIFY_SOCKET");
+            tracing::warn!(%error, socket = %socket.display(), "failed to notify the service manager at NOTIFY_SOCKET");
         }
     }
 }

@@ -163,7 +163,7 @@ impl HttpApi {
             if token.in_query {
                 tracing::warn!(
                     path = endpoint.path,
-                    "a request has its token in the query string, where logs may show it; use the X-Consul-Token header"
+                    "request passed its token in the query string, which may be logged; use the X-Consul-Token header instead"
                 );
             }
             token.secret
@@ -206,7 +206,8 @@ impl HttpApi {
         }))
     }
 
-    /// Maximum size of a body that is read into memory. `None` if the handler streams it.
+    /// Returns the maximum size of a buffered body, in bytes, or `None` if the handler streams the
+    /// body.
     fn body_limit(&self, endpoint: &Endpoint) -> Option<usize> {
         let limits = &self.agent().config().limits;
         let limit = match endpoint.body_type {

@@ -14,9 +14,9 @@ pub(crate) type HandlerFuture = Pin<Box<dyn Future<Output = Result<Reply, HttpEr
 
 /// A route: its path, methods and handler.
 pub(crate) struct Endpoint {
-    /// A trailing `/` makes this a prefix match.
+    /// The URL path. A trailing `/` makes it a prefix match.
     pub(crate) path: &'static str,
-    /// In the order of Consul's `Allow` header.
+    /// The allowed methods, in the order of Consul's `Allow` header.
     pub(crate) methods: &'static [&'static str],
     pub(crate) body_type: BodyType,
     /// Skips the up-front token check, because the endpoint is public or authenticates the caller

@@ -11,7 +11,7 @@ use crate::uri::{path::PathError, percent::EscapeError, query::QueryError};
 /// An error response: a status and a plain-text message, which Consul's clients display verbatim.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct HttpError {
-    /// 4xx or 5xx.
+    /// A 4xx or 5xx status code.
     pub(crate) status: StatusCode,
     /// The error message. Must not contain a secret.
     pub(crate) text: String,

@@ -54,7 +54,7 @@ use crate::endpoint::{BodyType, Endpoint, RouteMatch, RouteTable};
 /// All endpoints, indexed by path.
 pub(crate) static TABLE: LazyLock<RouteTable> = LazyLock::new(|| RouteTable::new(ENDPOINTS));
 
-/// An endpoint with its handler: `endpoint!("/v1/path", [GET, PUT], handler)`.
+/// Defines an endpoint with its handler: `endpoint!("/v1/path", [GET, PUT], handler)`.
 macro_rules! endpoint {
     ($path:literal, [$($method:ident),+], $handler:path) => {
         Endpoint {
@@ -74,7 +74,8 @@ macro_rules! open {
     };
 }
 
-/// Returns the path and methods of every endpoint, for the page on Consul compatibility.
+/// Returns the path and methods of every endpoint, for generating the Consul compatibility
+/// documentation.
 pub fn endpoints() -> impl Iterator<Item = (&'static str, &'static [&'static str])> {
     ENDPOINTS.iter().map(|endpoint| (endpoint.path, endpoint.methods))
 }
@@ -85,7 +86,7 @@ pub(crate) fn endpoint_path(path: &str) -> &'static str {
     match TABLE.find(path) {
         RouteMatch::Endpoint(endpoint, _) => endpoint.path,
         RouteMatch::MissingSlash(path) => path,
-        RouteMatch::NotFound => "another path",
+        RouteMatch::NotFound => "(unknown path)",
     }
 }
 

@@ -87,7 +87,8 @@ struct Row {
 impl Row {
     /// Rolls over to `interval` if it is a new one.
     fn advance(&mut self, interval: u64) {
-        // One interval back is a delayed thread; more is a step of the wall clock.
+        // A measurement that is one interval old comes from a delayed thread and counts toward the
+        // current interval. An older one means that the wall clock was stepped back, so roll over.
         if interval > self.interval || interval + 1 < self.interval {
             let finished = std::mem::take(&mut self.current);
             self.past.merge(&finished);
@@ -192,7 +193,7 @@ impl Metrics {
 
     /// Sets the sinks that receive every measurement. Only the first call has an effect.
     pub fn set_sinks(&self, sinks: Vec<mpsc::Sender<Measurement>>) {
-        // An error means that this was set before.
+        // An error means that the sinks were already set.
         let _ = self.sinks.set(sinks);
     }
 
@@ -201,7 +202,7 @@ impl Metrics {
     }
 }
 
-/// Index of the current aggregation interval, counted from the Unix epoch.
+/// Returns the index of the current aggregation interval, counted from the Unix epoch.
 fn current_interval() -> u64 {
     let since_epoch = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since_epoch.as_millis()).unwrap_or(u64::MAX) / INTERVAL_MS
@@ -221,7 +222,7 @@ mod tests {
         let metrics = Metrics::default();
         let count = |interval| metrics.record_at(interval, "x".into(), Kind::Counter, 1.0);
         count(7);
-        assert_eq!(recent(&metrics, 7), (70_000, 1, 1), "there is no other");
+        assert_eq!(recent(&metrics, 7), (70_000, 1, 1), "the first interval must be reported while it is incomplete");
         count(7);
         count(8);
         assert_eq!(recent(&metrics, 8), (70_000, 2, 3));

@@ -15,13 +15,13 @@ pub enum CertificateError {
     #[error("no PEM-encoded data found")]
     NoPem,
     /// The first block is not a certificate. Holds its label, truncated to 40 characters.
-    #[error("the first PEM block is {0:?}, it must be \"CERTIFICATE\"")]
+    #[error("the first PEM block is {0:?}; expected \"CERTIFICATE\"")]
     OtherBlock(String),
     /// The block's bytes are not the DER of an X.509 certificate.
     #[error("not an X.509 certificate: {0}")]
     Malformed(String),
     /// The certificate is followed by other bytes in the same block.
-    #[error("{0} bytes follow the certificate in its PEM block")]
+    #[error("{0} trailing bytes after the certificate in its PEM block")]
     TrailingBytes(usize),
 }
 

@@ -17,7 +17,7 @@ pub enum CaError {
     #[error("peering token invalid CA: entry {entry}: {cause}")]
     Certificate { entry: usize, cause: CertificateError },
     /// A certificate in the entry is not usable as a trust anchor.
-    #[error("peering token invalid CA: entry {entry}: cannot serve as a root: {cause}")]
+    #[error("peering token invalid CA: entry {entry}: not usable as a trust anchor: {cause}")]
     Root {
         entry: usize,
         /// Single-line cause.
@@ -26,9 +26,10 @@ pub enum CaError {
 }
 
 /// Checks that each entry starts with a valid PEM certificate and that all of its certificates are
-/// usable as trust anchors, so an accepted list can always be dialed with.
+/// usable as trust anchors, so that a client configuration can always be built from an accepted
+/// list.
 ///
-/// An empty list is valid and means plaintext.
+/// An empty list is valid and means that the peer is dialed in plaintext.
 pub fn check_ca_pems(ca_pems: &[String]) -> Result<(), CaError> {
     trust_roots(ca_pems).map(drop)
 }
@@ -94,8 +95,8 @@ mod tests {
         let key = "-----BEGIN EC PRIVATE KEY-----\nAAAA\n-----END EC PRIVATE KEY-----\n";
         assert_eq!(
             error_message(&[CONSUL_ROOT, key]),
-            "peering token invalid CA: entry 2: the first PEM block is \"EC PRIVATE KEY\", \
-             it must be \"CERTIFICATE\""
+            "peering token invalid CA: entry 2: the first PEM block is \"EC PRIVATE KEY\"; \
+             expected \"CERTIFICATE\""
         );
         let junk = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n";
         let text = error_message(&[junk]);
@@ -111,7 +112,8 @@ mod tests {
         let longer = CONSUL_ROOT.replace("\n-----END", "\nAAAA\n-----END");
         assert_eq!(
             error_message(&[&longer]),
-            "peering token invalid CA: entry 1: 3 bytes follow the certificate in its PEM block"
+            "peering token invalid CA: entry 1: 3 trailing bytes after the certificate in its \
+             PEM block"
         );
     }
 

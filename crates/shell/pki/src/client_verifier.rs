@@ -1,7 +1,7 @@
-//! Client verification against a CA file.
+//! Client certificate verification against a CA file.
 //!
-//! Accepts certificates issued by those in the file, and also a client that presents one of them
-//! directly, as with a single certificate from `openssl req -x509`.
+//! Accepts a certificate issued by a CA in the file. Also accepts a certificate that is itself in
+//! the file, which supports setups with a single self-signed certificate from `openssl req -x509`.
 
 use std::sync::Arc;
 

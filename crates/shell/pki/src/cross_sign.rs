@@ -22,13 +22,13 @@ use crate::{
 /// operator raised their TTL.
 const LIFETIME: Duration = Duration::from_secs(7 * 86_400);
 
-/// Maximum number of cross-signed certificates that accompany a leaf. rustls-webpki builds no
-/// longer paths, so older ones would only take space.
+/// Maximum number of cross-signed certificates sent with a leaf. rustls-webpki does not build paths
+/// with more intermediates, so older certificates would be useless.
 const MAX_CHAIN: usize = 6;
 
 /// Cross-signs `new` with `old`, and appends the unexpired cross-signed certificates of `old`.
 ///
-/// Leaves of `new` then verify against any of the last six roots. `now` is in seconds since the
+/// Leaves of `new` then also verify against up to six previous roots. `now` is in seconds since the
 /// Unix epoch.
 ///
 /// # Errors
@@ -75,8 +75,9 @@ pub(crate) fn cross_sign(
     }
 }
 
-/// Copies an extension, except for the authority key identifier and URI name constraints.
-/// rustls-webpki rejects every service certificate below an intermediate that has the latter.
+/// Copies an extension, omitting the authority key identifier and URI name constraints.
+/// rustls-webpki rejects every service certificate issued under an intermediate with URI name
+/// constraints.
 fn copy_extension(extension: &X509Extension<'_>) -> Option<CustomExtension> {
     let value = match extension.parsed_extension() {
         ParsedExtension::AuthorityKeyIdentifier(_) => return None,

@@ -68,8 +68,8 @@ pub fn is_signed_by(jwt: &Jwt, key: &SigningKey) -> bool {
     }
 }
 
-/// Signs `message` with an RSA private key in PEM (PKCS #8 or PKCS #1). `None` if `key_pem` is not
-/// an unencrypted RSA key of 2048 to 8192 bits.
+/// Signs `message` with a PEM-encoded RSA private key (PKCS #8 or PKCS #1). Returns `None` if
+/// `key_pem` is not an unencrypted RSA key of 2048 to 8192 bits.
 pub fn sign_rs256(key_pem: &str, message: &[u8]) -> Option<Vec<u8>> {
     let der = pem::blocks(key_pem).find(|block| block.label.ends_with("PRIVATE KEY"))?.contents;
     let key = RsaKeyPair::from_pkcs8(&der).or_else(|_| RsaKeyPair::from_der(&der)).ok()?;
@@ -123,7 +123,7 @@ mod tests {
         assert!(!is_signed_by(&changed, &key));
     }
 
-    /// acl/A-55
+    /// Covers trap `acl/A-55`.
     #[test]
     fn key_type_restricts_algorithm() {
         for algorithm in ["HS256", "none", "RS256", "EdDSA", "ES384"] {

@@ -27,7 +27,7 @@ pub struct ServerLeaf {
     pub chain: Vec<CertificateDer<'static>>,
     /// PKCS#8 PEM.
     pub private_key: Secret<String>,
-    /// The only DNS name it is valid for.
+    /// The only DNS name for which the certificate is valid.
     pub server_name: String,
     /// ID of the issuing root.
     pub root_id: String,
@@ -42,27 +42,27 @@ pub struct ServerLeaf {
 #[derive(Debug, thiserror::Error)]
 pub enum SignError {
     /// The root certificate cannot be parsed.
-    #[error("the CA root cannot be read: {0}")]
+    #[error("failed to parse the CA root: {0}")]
     Root(#[from] CertificateError),
     /// The root's key cannot be parsed.
-    #[error("the CA's private key cannot be read: it must be a PKCS#8, SEC 1 or PKCS#1 PEM")]
+    #[error("failed to parse the CA private key: expected PKCS#8, SEC 1 or PKCS#1 PEM")]
     RootKey,
     /// The key does not match the root certificate.
     #[error(
-        "the CA's private key does not belong to its root certificate: restore both from the same snapshot"
+        "the CA private key does not match the root certificate: restore both from the same snapshot"
     )]
     KeyMismatch,
     /// The datacenter and trust domain do not form a valid DNS name.
-    #[error("no server certificate for this datacenter and trust domain: {0}")]
+    #[error("cannot issue a server certificate for this datacenter and trust domain: {0}")]
     Name(#[from] ServerNameError),
     /// The validity period is not representable.
     #[error(
-        "a certificate issued at Unix time {now} for {seconds} s would end after the year 9999: set the clock, or a shorter LeafCertTTL"
+        "a certificate issued at Unix time {now} for {seconds} s would expire after the year 9999: correct the system clock, or set a shorter LeafCertTTL"
     )]
     Validity { now: u64, seconds: u64 },
     /// A root's subject cannot be copied onto other certificates.
     #[error(
-        "its subject cannot be copied: it must have one value of each kind, such as one OU and one DC"
+        "unsupported subject: each attribute type, such as OU or DC, may appear only once"
     )]
     Subject,
     /// The system's random number generator failed.
@@ -115,7 +115,7 @@ pub fn issue_server(
     })
 }
 
-/// The PEM of `leaf`, followed by the root's intermediates that have not expired at `now`.
+/// Returns the PEM of `leaf`, followed by the root's intermediates that have not expired at `now`.
 pub(crate) fn chain_pem(leaf: &Certificate, root: &CaRoot, now: u64) -> String {
     let unexpired = root.intermediate_certs.iter().filter(|pem| !cert_info::is_expired(pem, now));
     leaf.pem() + &unexpired.map(String::as_str).collect::<String>()

@@ -17,7 +17,7 @@
 //! issuance takes the time as an argument (rustls handshakes use the system clock). Randomness is
 //! used only for keys, serial numbers and a label in the root's name.
 
-// Helpers.
+// Encodings, names and validity periods.
 mod fingerprint;
 mod name;
 mod pem;

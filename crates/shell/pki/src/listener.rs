@@ -19,7 +19,7 @@ use crate::{
 /// The operator's TLS settings for one listener.
 #[derive(Clone, Debug, Default)]
 pub struct ListenerSettings {
-    /// Certificate to present; defaults to the cluster's own.
+    /// Certificate to present; defaults to the one issued by the cluster's CA.
     pub identity: Option<OperatorIdentity>,
     /// CAs that client certificates must chain to. `None` disables client authentication.
     pub clients: Option<ClientAuthority>,
@@ -37,10 +37,10 @@ pub struct ListenerConfigs {
 }
 
 struct GrpcConfigs {
-    /// For the peering server name: presents the cluster's certificate and requests no client
-    /// certificate.
+    /// Configuration for the peering server name. It presents the cluster's certificate and
+    /// requests no client certificate.
     peering: Arc<ServerConfig>,
-    /// For all other server names.
+    /// Configuration for all other server names.
     others: Arc<ServerConfig>,
 }
 
@@ -125,8 +125,8 @@ fn server_config(
     };
     let mut config = builder.with_cert_resolver(resolver);
     config.alpn_protocols = protocols.iter().map(|protocol| protocol.to_vec()).collect();
-    // Disable resumption, so that every connection sees the current certificate and has its own
-    // verified.
+    // Disable resumption, so that every client receives the current certificate and every client
+    // certificate is verified.
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
     Ok(Arc::new(config))

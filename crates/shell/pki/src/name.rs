@@ -10,12 +10,13 @@ pub fn peering_server_name(datacenter: &str, trust_domain: &str) -> String {
     format!("server.{datacenter}.peering.{trust_domain}")
 }
 
-/// The SPIFFE URI of the servers of `datacenter`: `spiffe://<trust domain>/agent/server/dc/<dc>`.
+/// Returns the SPIFFE URI of the servers of `datacenter`: `spiffe://<trust
+/// domain>/agent/server/dc/<dc>`.
 pub(crate) fn server_uri(datacenter: &str, trust_domain: &str) -> String {
     format!("spiffe://{trust_domain}/agent/server/dc/{datacenter}")
 }
 
-/// The SPIFFE URI of the trust domain, used as the SAN of its roots.
+/// Returns the SPIFFE URI of the trust domain, used as the SAN of its roots.
 pub(crate) fn trust_domain_uri(trust_domain: &str) -> String {
     format!("spiffe://{trust_domain}")
 }
@@ -23,7 +24,7 @@ pub(crate) fn trust_domain_uri(trust_domain: &str) -> String {
 /// A server name that is neither a DNS name nor an IP address.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{name:?} cannot be a TLS server name: use labels of letters, digits, `-` and `_` joined by dots"
+    "{name:?} is not a valid TLS server name: use dot-separated labels of letters, digits, `-` and `_`"
 )]
 pub struct ServerNameError {
     /// The invalid name, truncated to 255 characters.
@@ -57,7 +58,7 @@ mod tests {
         );
     }
 
-    /// peering/I-34
+    /// Covers trap `peering/I-34`.
     #[test]
     fn server_names_may_contain_underscores() {
         let name = server_name("server.eu_west_1.peering.5090d317-eb97.consul").unwrap();
@@ -68,7 +69,7 @@ mod tests {
     fn invalid_server_name_error_includes_name() {
         for bad in ["", "a b", "server..consul", "x/y", "ä.consul"] {
             let error = server_name(bad).unwrap_err();
-            assert!(error.to_string().starts_with(&format!("{bad:?} cannot be")), "{error}");
+            assert!(error.to_string().starts_with(&format!("{bad:?} is not a valid")), "{error}");
         }
     }
 }

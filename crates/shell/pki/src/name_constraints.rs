@@ -1,7 +1,8 @@
 //! URI name constraints of roots (RFC 5280, 4.2.1.10), which confine a CA to a trust domain.
 //!
-//! rustls-webpki rejects every certificate with a URI under such a constraint. So the constraints
-//! are evaluated here and then removed from the trust anchor; it still enforces all other kinds.
+//! rustls-webpki rejects every certificate with a URI under such a constraint. This module
+//! therefore evaluates URI constraints and removes them from the trust anchor. rustls-webpki still
+//! enforces all other kinds of constraint.
 
 use rustls::RootCertStore;
 use rustls_pki_types::TrustAnchor;
@@ -20,7 +21,7 @@ struct Constraints<'a> {
     permitted: Vec<&'a str>,
     excluded: Vec<&'a str>,
     has_directory_names: bool,
-    /// The DER content without URI subtrees; empty if there are no others.
+    /// The DER content without the URI subtrees; empty if there are only URI subtrees.
     rest: Vec<u8>,
 }
 
@@ -36,7 +37,8 @@ impl<'a> Constraints<'a> {
             };
             let mut others = Vec::new();
             for (tag, subtree) in elements(subtrees)? {
-                // A minimum or a maximum would be a further element; RFC 5280 allows neither.
+                // A subtree must have exactly one element, because RFC 5280 forbids the `minimum`
+                // and `maximum` fields.
                 match (tag, &*elements(subtree)?) {
                     (SEQUENCE, &[(URI, host)]) if host.is_ascii() => {
                         hosts.push(std::str::from_utf8(host).ok()?);
@@ -81,8 +83,9 @@ pub(crate) fn apply(roots: &mut RootCertStore, trust_domain: &str) {
     }
 }
 
-/// Removes URI constraints, for a verifier that identifies the other end by a DNS name only. They
-/// protect nothing there: the CA could issue the same certificate without a URI.
+/// Removes all URI constraints, for a verifier that identifies the remote end by DNS name only.
+/// Such a verifier gains nothing from them, because the CA could issue the same certificate without
+/// a URI.
 pub(crate) fn ignore(roots: &mut RootCertStore) {
     for anchor in &mut roots.roots {
         remove_if(anchor, |_| true);
@@ -100,13 +103,13 @@ fn remove_if(anchor: &mut TrustAnchor<'_>, is_met: impl Fn(&Constraints<'_>) -> 
 /// `trust_domain`.
 pub(crate) fn unusable_reason(anchor: &TrustAnchor<'_>, trust_domain: &str) -> Option<String> {
     let reason = match Constraints::parse(anchor.name_constraints.as_deref()?) {
-        None => "its name constraints are malformed; issue it again".to_owned(),
+        None => "its name constraints are malformed; reissue it".to_owned(),
         Some(constraints) if constraints.has_directory_names => {
-            "directory name constraints are not supported; issue it without them".to_owned()
+            "directory name constraints are not supported; reissue it without them".to_owned()
         }
         Some(constraints) if constraints.permits(trust_domain) => return None,
         Some(_) => format!(
-            "its URI name constraints do not permit the trust domain; issue it with permitted;URI:{trust_domain}"
+            "its URI name constraints do not permit the trust domain; reissue it with permitted;URI:{trust_domain}"
         ),
     };
     Some(reason)

@@ -16,24 +16,24 @@ use crate::cert_info;
 #[derive(Debug, thiserror::Error)]
 pub enum OperatorError {
     /// The file has no well-formed certificate block.
-    #[error("there is no certificate in it: it must be PEM with a CERTIFICATE block")]
+    #[error("no certificate found: expected PEM with a CERTIFICATE block")]
     NoCertificate,
     /// The first certificate is malformed.
     #[error("{0}")]
     Certificate(String),
     #[error(
-        "there is no private key in it: it must be a PKCS#8, SEC 1 or PKCS#1 PEM without passphrase"
+        "no private key found: expected unencrypted PKCS#8, SEC 1 or PKCS#1 PEM"
     )]
     NoKey,
     /// The key type is not supported for TLS.
     #[error(
-        "the private key cannot be used: it must be ECDSA, Ed25519 or RSA of 2048 bits or more"
+        "unsupported private key: expected ECDSA, Ed25519, or RSA of at least 2048 bits"
     )]
     Key,
-    #[error("the private key does not belong to the certificate")]
+    #[error("the private key does not match the certificate")]
     Mismatch,
     /// No certificate is usable as a trust anchor.
-    #[error("none of its certificates can serve as an authority")]
+    #[error("no certificate in the file is usable as a CA")]
     Authority,
 }
 
@@ -197,12 +197,12 @@ mod tests {
     fn v1_certificate_requires_matching_key() {
         let pair = include_str!("../tests/data/version-1.pem");
         OperatorChain::from_pem(pair.as_bytes()).unwrap().with_key(pair.as_bytes()).unwrap();
-        let mismatch = "the private key does not belong to the certificate";
+        let mismatch = "the private key does not match the certificate";
         assert_eq!(error_message(pair, &self_signed().1), mismatch);
     }
 
     #[test]
-    fn damaged_blocks_are_counted() {
+    fn malformed_blocks_are_counted() {
         let ((one, _), (two, _)) = (self_signed(), self_signed());
         let truncated = format!("{one}{}", &two[..two.len() / 2]);
         assert_eq!(OperatorChain::from_pem(truncated.as_bytes()).unwrap().damaged, 1);
@@ -215,16 +215,16 @@ mod tests {
         let ((certificate, key), (_, other)) = (self_signed(), self_signed());
         assert_eq!(
             error_message(&certificate, &other),
-            "the private key does not belong to the certificate"
+            "the private key does not match the certificate"
         );
-        assert!(error_message(&key, &key).starts_with("there is no certificate in it"));
+        assert!(error_message(&key, &key).starts_with("no certificate found"));
         assert!(
-            error_message(&certificate, &certificate).starts_with("there is no private key in it")
+            error_message(&certificate, &certificate).starts_with("no private key found")
         );
         let junk = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n";
         assert!(error_message(junk, &key).starts_with("not an X.509 certificate"));
         let junk = "-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n";
-        assert!(error_message(&certificate, junk).starts_with("the private key cannot be used"));
+        assert!(error_message(&certificate, junk).starts_with("unsupported private key"));
     }
 
     #[test]

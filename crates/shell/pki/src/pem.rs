@@ -5,7 +5,8 @@ use x509_parser::pem::Pem;
 pub(crate) const CERTIFICATE: &str = "CERTIFICATE";
 
 /// Returns the well-formed blocks in order. Skips surrounding text and truncated or non-base64
-/// blocks, like Go's decoder, which defines what a token's CA may look like.
+/// blocks, as Go's decoder does, so that any CA that Consul accepts in a peering token is accepted
+/// here.
 pub(crate) fn blocks(text: &str) -> impl Iterator<Item = Pem> {
     Pem::iter_from_buffer(text.as_bytes()).filter_map(Result::ok)
 }

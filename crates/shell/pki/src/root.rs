@@ -40,7 +40,7 @@ pub struct NewRoot {
 #[derive(Debug, thiserror::Error)]
 pub enum RootError {
     /// The cluster ID contains characters that are invalid in a certificate.
-    #[error("cluster id {0:?} is not valid in a certificate: use a UUID")]
+    #[error("cluster ID {0:?} is not valid in a certificate: use a UUID")]
     ClusterId(String),
     /// The validity period is not representable.
     #[error(
@@ -54,20 +54,20 @@ pub enum RootError {
     /// The key could not be parsed or generated.
     #[error(transparent)]
     Key(#[from] RootKeyError),
-    #[error("the root certificate cannot be read: {0}")]
+    #[error("failed to parse the root certificate: {0}")]
     Describe(#[from] CertificateError),
     /// TLS clients would reject the certificate as a trust anchor.
     #[error("the root certificate is unusable: {0}")]
     Unusable(String),
     /// Certificates issued by the root would not chain to it.
-    #[error("the root certificate cannot sign: {0}")]
+    #[error("the root certificate cannot be used for signing: {0}")]
     CannotSign(#[from] SignError),
     /// The certificate is not allowed to sign certificates.
     #[error(
         "the root certificate is not a CA: it needs the basic constraint CA:TRUE, and keyCertSign if it restricts key usage"
     )]
     NotCa,
-    #[error("the private key does not belong to the root certificate")]
+    #[error("the private key does not match the root certificate")]
     KeyMismatch,
     /// The certificate is expired or not yet valid.
     #[error(

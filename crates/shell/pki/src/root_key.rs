@@ -21,7 +21,7 @@ pub(crate) struct RootKey {
 pub enum RootKeyError {
     /// The input is not a private key of a supported type.
     #[error(
-        "the CA's private key cannot be read: it must be a PKCS#8, SEC 1 or PKCS#1 PEM of an ECDSA or RSA key"
+        "failed to parse the CA private key: expected an ECDSA or RSA key in PKCS#8, SEC 1 or PKCS#1 PEM"
     )]
     Unreadable,
     #[error("cannot generate a private key: {0}")]

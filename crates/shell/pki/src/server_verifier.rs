@@ -1,8 +1,8 @@
-//! Server verification against a CA file.
+//! Server certificate verification against a CA file.
 //!
-//! Accepts certificates issued by those in the file, and also a server that presents one of them
-//! directly. The latter is how `openssl req -x509` certificates are used, and OpenSSL and Go accept
-//! it.
+//! Accepts a certificate issued by a CA in the file. Like OpenSSL and Go, also accepts a
+//! certificate that is itself in the file, which is how self-signed certificates from `openssl req
+//! -x509` are used.
 
 use std::sync::Arc;
 
@@ -48,16 +48,18 @@ pub fn describe_verification_error(error: &Error) -> Option<String> {
         CertificateError::UnknownIssuer
         | CertificateError::BadSignature
         | CertificateError::Other(_) => {
-            "certificate signed by unknown authority; name it or its CA with -ca-file".to_owned()
+            "certificate signed by unknown authority; specify the certificate or its CA with \
+             -ca-file".to_owned()
         }
         CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
-            "certificate has expired, or the clock of this machine is wrong".to_owned()
+            "certificate has expired, or the system clock is wrong".to_owned()
         }
         CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
-            "certificate is not yet valid, or the clock of this machine is wrong".to_owned()
+            "certificate is not yet valid, or the system clock is wrong".to_owned()
         }
         CertificateError::NotValidForName => {
-            "certificate is for another name; say which with -tls-server-name".to_owned()
+            "certificate is not valid for this name; set the expected name with \
+             -tls-server-name".to_owned()
         }
         CertificateError::NotValidForNameContext { expected, presented } => {
             let presented = match presented.as_slice() {
@@ -65,7 +67,7 @@ pub fn describe_verification_error(error: &Error) -> Option<String> {
                 names => names.join(", "),
             };
             format!(
-                "certificate is valid for {presented}, not {}; say which is meant with -tls-server-name",
+                "certificate is valid for {presented}, not {}; set the expected name with -tls-server-name",
                 expected.to_str()
             )
         }

@@ -59,17 +59,17 @@ pub struct ServiceLeaf {
     pub not_after: Timestamp,
 }
 
-/// An invalid CSR; always the sender's error.
+/// An error in a CSR, always caused by the requester.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RequestError {
     /// The CSR is malformed or its signature is invalid.
-    #[error("the certificate request cannot be read: it must be a signed PKCS#10 PEM")]
+    #[error("failed to parse the CSR: expected a signed PKCS#10 request in PEM")]
     Unreadable,
     /// The CSR does not have exactly one URI SAN, or has an email SAN.
-    #[error("the certificate request must name one URI and no email address")]
+    #[error("the CSR must contain exactly one URI SAN and no email SAN")]
     Names,
     /// The URI is not a service identity.
-    #[error("the certificate request names {0:?}, which is not a service")]
+    #[error("the CSR's URI {0:?} is not a service identity")]
     NotAService(String),
 }
 
@@ -77,13 +77,14 @@ pub enum RequestError {
 #[derive(Debug, thiserror::Error)]
 pub enum IssueError {
     /// The request is for another cluster.
-    #[error("the request is for trust domain {requested:?}, this cluster's is {expected:?}")]
+    #[error("the CSR is for trust domain {requested:?}, but this cluster's trust domain is \
+         {expected:?}")]
     TrustDomain { requested: String, expected: String },
     /// The request is for another datacenter.
-    #[error("the request is for datacenter {requested:?}, this is {expected:?}")]
+    #[error("the CSR is for datacenter {requested:?}, but this datacenter is {expected:?}")]
     Datacenter { requested: String, expected: String },
     /// The root has expired, so no verifier would accept the leaf.
-    #[error("the CA root has expired: set another with `consul connect ca set-config`")]
+    #[error("the CA root has expired: configure a new one with `consul connect ca set-config`")]
     RootExpired,
     /// The root cannot sign.
     #[error(transparent)]

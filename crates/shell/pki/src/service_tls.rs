@@ -47,7 +47,7 @@ pub struct ServiceIdentity {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PeerCertRejection {
     /// The certificate does not have exactly one valid SPIFFE URI.
-    #[error("the certificate does not name exactly one SPIFFE URI")]
+    #[error("the certificate does not contain exactly one SPIFFE URI")]
     NoIdentity,
     /// No trust bundle covers the certificate's trust domain and partition.
     #[error("{0:?} belongs to a cluster that is not trusted")]
@@ -135,7 +135,7 @@ impl ServiceIdentity {
     }
 }
 
-/// Compares certificates only, because each has a unique key.
+/// Compares only the certificates, because a certificate determines its key.
 impl PartialEq for ServiceIdentity {
     fn eq(&self, other: &Self) -> bool {
         self.certified.cert == other.certified.cert
@@ -185,7 +185,7 @@ pub fn describe_handshake_error(error: &io::Error) -> String {
 #[derive(Debug)]
 struct ClusterVerifier {
     trust_domain: Str,
-    /// `None` covers all partitions.
+    /// The partition whose services are accepted; `None` accepts all partitions.
     partition: Option<Str>,
     verifier: Arc<dyn ClientCertVerifier>,
 }
@@ -294,8 +294,8 @@ impl ServerCertVerifier for UpstreamVerifier {
             now,
             self.algorithms.all,
         )?;
-        // A peer declares its own service IDs, so it must not be able to claim one in our trust
-        // domain.
+        // A peer supplies the expected IDs of its services, so also check the trust domain.
+        // Otherwise the peer could claim an identity in ours.
         let (host, path) =
             host_and_path(&uri).ok_or_else(|| reject(PeerCertRejection::NoIdentity))?;
         let is_expected = |id: &Str| {
@@ -353,7 +353,8 @@ fn roots(bundle: &TrustBundle) -> Option<RootCertStore> {
     (!roots.is_empty()).then_some(roots)
 }
 
-/// Prefers AES-128: encryption is half of a proxy's work, and AES-256 costs a quarter more.
+/// Returns a provider that prefers AES-128. Encryption accounts for half of a proxy's CPU time, and
+/// AES-256 costs 25 % more.
 fn provider() -> CryptoProvider {
     let mut provider = tls::provider();
     let is_fast = |suite: &rustls::SupportedCipherSuite| {

@@ -26,7 +26,8 @@ pub(crate) const H2: &[u8] = b"h2";
 /// An error building a TLS configuration.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
-    /// The CA list is empty; a peer without CA is dialed in plaintext, not with this configuration.
+    /// The CA list is empty. A peer without a CA is dialed in plaintext and needs no TLS
+    /// configuration.
     #[error(
         "no CA to verify the peer with: generate a new token on the peer, or dial in plaintext"
     )]
@@ -36,7 +37,7 @@ pub enum TlsError {
     Ca(#[from] CaError),
     /// The leaf's key is not a PEM private key.
     #[error(
-        "the server certificate's private key cannot be read: it must be a PKCS#8, SEC 1 or PKCS#1 PEM"
+        "failed to parse the server certificate's private key: expected PKCS#8, SEC 1 or PKCS#1 PEM"
     )]
     Key,
     /// rustls rejected the leaf (for example, a mismatched key) or the provider's cipher suites.
@@ -91,8 +92,9 @@ impl PeeringCertificate {
         })
     }
 
-    /// Returns `true` if the certificate is not yet valid at `now` (Unix seconds). The clock was
-    /// then set back after issuance, and peers with a correct clock reject it.
+    /// Returns `true` if the certificate is not yet valid at `now` (Unix seconds). This happens if
+    /// the clock was set back after issuance; peers with a correct clock then reject the
+    /// certificate.
     pub fn is_not_yet_valid(&self, now: u64) -> bool {
         let now = Timestamp::from_millis(now.saturating_mul(1_000));
         self.current.load().as_ref().is_some_and(|presented| now < presented.leaf.not_before)
@@ -115,8 +117,8 @@ impl fmt::Debug for PeeringCertificate {
 }
 
 impl ResolvesServerCert for PeeringCertificate {
-    /// Returns the automatic leaf regardless of SNI. If the operator has a certificate for other
-    /// names, [`crate::ListenerTls`] dispatches on the name first.
+    /// Returns the leaf issued by the cluster's CA, regardless of SNI. If the operator configured a
+    /// certificate for other names, [`crate::ListenerTls`] dispatches on the name first.
     fn resolve(&self, _hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         self.current.load().as_ref().map(|leaf| Arc::clone(&leaf.certified))
     }

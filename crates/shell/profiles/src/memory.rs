@@ -32,10 +32,10 @@ fn parse_smaps(maps: &str) -> Vec<(Vec<Frame>, u64)> {
 /// Returns the category and label for a mapping's path or name.
 fn categorize(name: &str) -> (&'static str, String) {
     match name {
-        "" | "[heap]" => ("data", "allocator, and stacks of threads".to_owned()),
-        "[stack]" => ("data", "stack of the first thread".to_owned()),
+        "" | "[heap]" => ("data", "heap and thread stacks".to_owned()),
+        "[stack]" => ("data", "main thread stack".to_owned()),
         _ if name.starts_with('/') => {
-            ("programs and files", name.rsplit('/').next().unwrap_or(name).to_owned())
+            ("mapped files", name.rsplit('/').next().unwrap_or(name).to_owned())
         }
         _ => ("data", name.to_owned()),
     }
@@ -54,7 +54,7 @@ mod tests {
                     7f40-7f50 r-xp 00000000 00:00 0    [vdso]\nRss:   0 kB\n";
         let named =
             parse_smaps(maps).into_iter().map(|(stack, bytes)| (stack[0].name.clone(), bytes));
-        let expected = [("allocator, and stacks of threads", 17), ("consul", 12)];
+        let expected = [("heap and thread stacks", 17), ("consul", 12)];
         let expected = expected.map(|(name, kilobytes)| (name.to_owned(), kilobytes * 1024));
         assert_eq!(named.collect::<Vec<_>>(), expected);
     }

@@ -62,18 +62,18 @@ pub fn observe(args: impl Iterator<Item = OsString>) -> i32 {
 fn open(agent: u32) -> Result<Process, String> {
     Process::open(agent).map_err(|error| match error.kind() {
         io::ErrorKind::PermissionDenied => ptrace_denied(),
-        _ => format!("the agent's memory cannot be read: {error}"),
+        _ => format!("cannot read the agent's memory: {error}"),
     })
 }
 
 fn ptrace_denied() -> String {
-    "the system does not permit tracing the agent's threads: allow ptrace (kernel.yama.ptrace_scope 0 or 1, no seccomp rule against it), and give the program no file capabilities"
+    "tracing the agent's threads is not permitted: allow ptrace (kernel.yama.ptrace_scope 0 or 1, and no seccomp rule that blocks it), and remove any file capabilities from the executable"
         .to_owned()
 }
 
 /// Signals the agent that it may start other observers.
 fn report_attached() {
-    // If the agent is gone, `wait_for_next_sample` notices.
+    // Ignore a failed write: if the agent has exited, `wait_for_next_sample` detects it.
     let _ = io::stdout().write_all(b"\n").and_then(|()| io::stdout().flush());
 }
 
@@ -89,7 +89,8 @@ fn cpu_time(
 ) -> Result<Vec<u8>, String> {
     let mut process = open(agent)?;
     let agent_exited = |_| "the agent has exited".to_owned();
-    // A thread in uninterruptible sleep cannot be stopped.
+    // Probe ptrace permission on a thread that is not in uninterruptible sleep, because such a
+    // thread cannot be stopped.
     let mut threads = thread_ids(agent).map_err(agent_exited)?.into_iter();
     let probe = threads.find(|thread| state(agent, *thread).is_some_and(|state| state != 'D'));
     if probe.is_some_and(|thread| process.stack(thread) == Err(Errno::EPERM)) {
@@ -112,8 +113,8 @@ fn cpu_time(
             if state(agent, thread) != Some('R') {
                 continue;
             }
-            // EPERM now means that another observer is tracing the thread or holds Yama's single
-            // permission.
+            // Skip the sample on error. EPERM at this point means that another observer is tracing
+            // the thread, or is the one tracer that Yama currently allows.
             let Ok(mut stack) = process.stack(thread) else { continue };
             if stacks.len() >= MAX_STACKS {
                 stack.truncate(1);

@@ -62,7 +62,8 @@ struct ProfileProto {
     default_sample_type: i64,
 }
 
-/// In this and the following messages, strings are indexes into the string table.
+/// The type and unit of a sample value. Here and in the following messages, strings are indexes
+/// into the string table.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 struct ValueType {
     #[prost(int64, tag = "1")]
@@ -124,7 +125,8 @@ struct Line {
 struct Function {
     #[prost(uint64, tag = "1")]
     id: u64,
-    /// `system_name` is left unset: if it equals `name`, tools strip type parameters from the name.
+    /// The function's name. `system_name` is omitted, because pprof tools strip type parameters
+    /// from the name if the two are equal.
     #[prost(int64, tag = "2")]
     name: i64,
 }

@@ -65,7 +65,8 @@ impl Program {
                 memory.read_exact_at(&mut bytes, range.start).ok()?;
                 return Self::read(path, &mapped, Cursor::new(bytes)).ok()?;
             }
-            // The executable may have been replaced on disk since startup.
+            // Open the executable through `/proc`, because it may have been replaced on disk since
+            // startup.
             let is_exe = exe_path.to_str() == Some(path);
             let open = if is_exe { format!("/proc/{process}/exe") } else { path.to_owned() };
             Self::read(path, &mapped, File::open(open).ok()?).ok()?
@@ -73,7 +74,8 @@ impl Program {
         Ok(programs.collect())
     }
 
-    /// Returns `None` if the file has no executable mapping.
+    /// Parses a mapped ELF file. Returns `None` if it has no executable mapping, or no segment
+    /// matches that mapping.
     fn read(
         path: &str,
         mapped: &[Mapping],
@@ -208,7 +210,7 @@ mod tests {
         assert_eq!(
             parse_maps_line("7f00-7fff rw-p 00000000 00:00 0 "),
             None,
-            "memory without a file"
+            "anonymous mappings are skipped"
         );
         assert_eq!(parse_maps_line("x"), None);
     }

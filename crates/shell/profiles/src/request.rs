@@ -16,8 +16,8 @@ use crate::observer::OBSERVER;
 const SELF_EXE: &str = "/proc/self/exe";
 /// Allows one CPU profile at a time; concurrent ones would record each other's sampling.
 static CPU_PROFILE_LOCK: Semaphore = Semaphore::const_new(1);
-/// Serializes one-shot observers, which each take tens of megabytes and half a second. A CPU
-/// profile also holds it until its observer has attached.
+/// Serializes one-shot observers, each of which uses tens of megabytes and runs for half a second.
+/// A CPU profile also holds this lock until its observer has attached.
 static OBSERVER_LOCK: Semaphore = Semaphore::const_new(1);
 /// Running observers, newest last.
 static OBSERVERS: Mutex<Vec<Pid>> = Mutex::new(Vec::new());
@@ -30,7 +30,7 @@ pub enum ProfileError {
         "Could not enable CPU profiling: cpu profiling already in use; wait until the other profile is done"
     )]
     Busy,
-    #[error("the observer cannot be started: {0}")]
+    #[error("failed to start the profiler process: {0}")]
     Start(#[from] io::Error),
     /// The observer failed. Holds its error output.
     #[error("{0}")]
@@ -83,9 +83,9 @@ async fn lock_observer() -> Result<SemaphorePermit<'static>, ProfileError> {
 /// Captures a CPU profile of this process for the given duration. Dropping the future cancels it.
 pub async fn cpu_time(duration: Duration) -> Result<Vec<u8>, ProfileError> {
     let _permit = CPU_PROFILE_LOCK.try_acquire().map_err(|_| ProfileError::Busy)?;
-    // Yama permits only the newest tracer. So this observer must not start during a one-shot
-    // request, nor such a request before this observer has attached. Later requests only make it
-    // skip samples.
+    // Only the newest observer has ptrace permission. Hold the lock until this observer has
+    // attached, so that its startup does not overlap with a one-shot observer. One-shot observers
+    // that start later only make it skip samples.
     let starting = lock_observer().await?;
     run_observer(&["cpu", &duration.as_secs_f64().to_string()], None, Some(starting)).await
 }
@@ -126,8 +126,8 @@ async fn run_observer(
     let _permission = PtracePermission::new(&observer);
     let mut stdin = observer.stdin.take();
     if let Some(pipe) = &mut stdin {
-        // The leading newline signals that permission is granted. If the write fails, the observer
-        // has already exited and reports the cause.
+        // The leading newline signals that ptrace permission is granted. If the write fails, the
+        // observer has already exited, and its stderr holds the cause.
         let _ = pipe.write_all(format!("\n{}", input.unwrap_or_default()).as_bytes()).await;
     }
     // An observer that takes no input treats a closed stdin as cancellation, so keep it open for

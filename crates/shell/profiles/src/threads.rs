@@ -36,7 +36,7 @@ pub fn thread_cpu_time(process: u32, thread: i32) -> Option<CpuTime> {
 /// Returns a thread's state letter, such as `R` for running, or `None` if it has exited.
 pub(crate) fn state(process: u32, thread: i32) -> Option<char> {
     let text = read(process, thread, "stat")?;
-    // The preceding name is in parentheses and may itself contain them.
+    // The state follows the parenthesized thread name, which may itself contain parentheses.
     text.rsplit_once(") ")?.1.chars().next()
 }
 

@@ -18,7 +18,7 @@ impl ThreadSampler {
     /// Returns events for thread activity since the previous sample. `now` is relative to the start
     /// of the trace.
     ///
-    /// The OS reports only total run time, so its position within the interval is unknown.
+    /// The OS reports only total run time, so each event is placed at the start of the interval.
     pub fn sample(&mut self, now: Duration) -> Vec<Value> {
         let pid = std::process::id();
         let (from, interval) = (self.last, now.saturating_sub(self.last));
@@ -44,7 +44,7 @@ impl ThreadSampler {
                 events.push(json!({
                     "ph": "X", "name": "runs", "pid": 1, "tid": thread,
                     "ts": micros(from), "dur": micros(ran),
-                    "args": { "waited for a processor, µs": micros(waited) },
+                    "args": { "run queue wait, µs": micros(waited) },
                 }));
             }
         }

@@ -13,7 +13,7 @@ pub trait Authority: Send + Sync + 'static {
     fn authorize(&self, uri: &str) -> impl Future<Output = Option<Decision>> + Send;
 }
 
-/// An authority that always defers to the plan.
+/// An [`Authority`] that makes no decisions, so that the intentions in the plan always apply.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct PlanAlone;
 

@@ -63,8 +63,9 @@ impl Connections {
         revoked: impl Future<Output = ()>,
     ) -> CloseReason {
         let _open = OpenGuard::new(&self.counters);
-        // Arm the reset up front so that it also applies if this process is killed. Otherwise the
-        // kernel would close both sockets cleanly, and a truncated stream would look complete.
+        // Set zero linger up front, so that the sockets are also reset if this process is killed.
+        // Otherwise the kernel would close both cleanly, and a truncated stream would look
+        // complete.
         plain.abort();
         tls.get_ref().0.get_ref().abort();
         let close_reason = tokio::select! {

@@ -83,7 +83,7 @@ impl<A: Authority> InboundProxy<A> {
         };
         self.update_policy(settings);
         if self.listener.is_none() {
-            let description = format!("calls to {}", settings.plan.service);
+            let description = format!("inbound connections to {}", settings.plan.service);
             let (shared, policy) = (Arc::clone(&self.shared), self.policy.subscribe());
             let on_accept =
                 move |stream, from| Shared::accept(&shared, stream, from, policy.clone());
@@ -232,7 +232,8 @@ impl<A: Authority> Shared<A> {
     ) -> Decision {
         let decision =
             timeout(self.connections.limits.authorize_timeout, self.authority.authorize(uri)).await;
-        // A handshake may have begun before the listener was closed.
+        // Check for suspension here too, because the handshake may have begun before the listener
+        // was closed.
         if self.connections.suspension.is_active() {
             return Decision {
                 allowed: false,
@@ -273,8 +274,8 @@ fn authorize_by_plan(uri: &str, policy: Option<&InboundPolicy>) -> Decision {
 
 /// Completes when the plan denies this client.
 ///
-/// The authority may allow a client before the plan does. If the plan has not caught up within
-/// [`MAX_PLAN_LAG`], the permission is assumed to have been revoked in the meantime.
+/// The authority may allow a client before the plan does. If the plan still denies the client after
+/// [`MAX_PLAN_LAG`], the authorization is assumed to have been revoked in the meantime.
 async fn wait_for_revocation(uri: &str, mut policy: watch::Receiver<Option<Arc<InboundPolicy>>>) {
     let deadline = Instant::now() + MAX_PLAN_LAG;
     let mut was_allowed = false;

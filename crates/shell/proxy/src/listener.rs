@@ -18,7 +18,7 @@ use crate::{
 
 /// Delay before retrying when the address is in use or file descriptors are exhausted.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// The kernel lowers this to its maximum (`net.core.somaxconn`).
+/// Listen backlog. The kernel caps it at `net.core.somaxconn`.
 const BACKLOG: u32 = i32::MAX.cast_unsigned();
 
 /// A handle to a running accept loop.
@@ -116,14 +116,14 @@ async fn bind_tcp(addr: &Listen) -> io::Result<TcpListener> {
         socket.bind(address)?;
         socket.listen(BACKLOG)
     };
-    let mut result = Err(io::Error::other("the host has no address"));
+    let mut result = Err(io::Error::other("the host name resolved to no addresses"));
     for address in lookup_host((&*addr.address, addr.port)).await? {
         result = result.or_else(|_| listen(address));
     }
     result
 }
 
-/// Repeats `attempt` until it yields a listener.
+/// Calls `attempt` until it succeeds, logging each new error once.
 async fn bind<L, F>(addr: &impl Display, description: &str, attempt: impl Fn() -> F) -> L
 where
     F: Future<Output = io::Result<L>>,
@@ -170,7 +170,7 @@ mod tests {
             // Nothing is accepted, so a connection beyond the backlog never completes.
             let connected =
                 tokio::time::timeout(Duration::from_secs(30), TcpStream::connect(address));
-            connected.await.unwrap_or_else(|_| panic!("the backlog is {number}")).unwrap();
+            connected.await.unwrap_or_else(|_| panic!("the backlog held only {number} connections")).unwrap();
         }
     }
 }

@@ -23,7 +23,7 @@ use crate::{
 #[derive(Debug)]
 struct Route {
     upstream: Upstream,
-    /// TLS configurations, parallel to the upstream's callees.
+    /// One TLS configuration for each of the upstream's endpoint groups, in the same order.
     tls: Vec<Arc<ClientConfig>>,
 }
 
@@ -92,7 +92,7 @@ impl Upstreams {
     }
 
     fn listen(&mut self, addr: Bind, route: Arc<Route>) {
-        let description = format!("calls from here to {}", route.upstream.spec);
+        let description = format!("connections to upstream {}", route.upstream.spec);
         let (sender, route) = watch::channel(route);
         let dialer = Arc::clone(&self.dialer);
         let tasks = self.connections.tasks.clone();
@@ -111,7 +111,8 @@ async fn serve_outbound(dialer: &Dialer, local: LocalStream, route: &Route) {
     let counters = &connections.counters;
     let Some(tls) = dialer.dial(route).await else {
         increment(&counters.failed_calls);
-        // Reset, so that the application does not mistake this for an empty response.
+        // Reset the connection, so that the application does not mistake the close for an empty
+        // response.
         return local.abort();
     };
     increment(&counters.outbound_connections);

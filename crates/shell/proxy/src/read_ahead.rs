@@ -19,7 +19,7 @@ use crate::{buffer::Buffer, records::RecordTracker, socket::Transmit};
 pub(crate) struct ReadAhead {
     stream: TcpStream,
     records: RecordTracker,
-    /// Buffered data; `bytes[at..end]` is unconsumed.
+    /// Buffered data; `bytes[pos..end]` is unconsumed.
     bytes: Option<Buffer>,
     pos: usize,
     end: usize,

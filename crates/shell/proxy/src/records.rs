@@ -8,7 +8,7 @@ const HEADER_LEN: u8 = 5;
 pub(crate) struct RecordTracker {
     /// Number of bytes seen of the current header.
     header: u8,
-    /// The last two header bytes seen, which end up as the payload length.
+    /// The last two header bytes seen. Once the header is complete, they hold the payload length.
     length: u16,
     /// Remaining bytes of the current payload.
     payload: usize,

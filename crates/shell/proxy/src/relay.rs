@@ -44,7 +44,7 @@ enum Flow {
     Ended,
 }
 
-/// The side of a direction that failed.
+/// An I/O error in one direction of the relay, tagged with the side that failed.
 #[derive(Debug)]
 enum Fault {
     Sender(io::Error),
@@ -56,10 +56,10 @@ enum Fault {
 struct Direction {
     flow: Flow,
     has_read: bool,
-    /// Set when a write to the sender has failed. That consumes the socket's error, so its EOF
-    /// would otherwise look like a clean close.
+    /// Set when a write to the sender has failed. The failed write consumes the socket's pending
+    /// error, so the sender's EOF would otherwise look like a clean close.
     sender_failed: bool,
-    /// Buffered data; `bytes[at..end]` is not yet written.
+    /// Buffered data; `bytes[pos..end]` is not yet written.
     bytes: Option<Buffer>,
     pos: usize,
     end: usize,

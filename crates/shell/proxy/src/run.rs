@@ -33,9 +33,9 @@ impl<A: Authority> Proxy<A> {
         Self { limits, ..self }
     }
 
-    /// While `suspended` is true, all listeners are closed, so that TCP checks of the proxy fail.
-    /// Open connections are reset after [`Limits::drain`], because no change of intentions can
-    /// reach them.
+    /// Sets the suspension flag. While `suspended` is true, all listeners are closed, so that TCP
+    /// checks of the proxy fail. Open connections are reset after [`Limits::drain`], because a
+    /// suspended proxy receives no intention updates.
     #[must_use]
     pub fn suspended_while(self, suspended: watch::Receiver<bool>) -> Self {
         Self { suspension: Suspension(suspended), ..self }

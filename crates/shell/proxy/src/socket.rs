@@ -14,8 +14,9 @@ use tokio::{
     net::{TcpStream, UnixStream},
 };
 
-/// Detects a vanished machine on an idle connection after two minutes. `TCP_USER_TIMEOUT` must not
-/// be added: it also counts time at a zero window, and would reset a reader that merely pauses.
+/// Keepalive settings that detect a dead remote host on an idle connection after two minutes. Do
+/// not add `TCP_USER_TIMEOUT`: it also counts time spent at a zero window, so it would reset a
+/// connection whose reader has merely paused.
 const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
     .with_time(Duration::from_secs(60))
     .with_interval(Duration::from_secs(15))
@@ -34,8 +35,8 @@ pub(crate) trait Abort {
 /// A stream whose written data may still be queued in the kernel. A reset discards that data
 /// immediately, and a closed socket discards it after a few minutes.
 pub(crate) trait Transmit {
-    /// Ready when all written bytes have been sent, or the connection has failed. Nothing more
-    /// should be written afterwards.
+    /// Returns `Ready` once all written bytes have been sent, or the connection has failed. The
+    /// caller should not write afterwards.
     fn poll_transmitted(&self, cx: &mut Context<'_>) -> Poll<()>;
 }
 
@@ -67,7 +68,8 @@ pub(crate) fn configure_tcp(stream: &TcpStream) {
 }
 
 impl Transmit for TcpStream {
-    /// With a low-water mark of one byte, a socket is writable only when nothing is left unsent.
+    /// Sets `TCP_NOTSENT_LOWAT` to one byte, so that the socket is writable only when no unsent
+    /// data remains.
     #[cfg(target_os = "linux")]
     fn poll_transmitted(&self, cx: &mut Context<'_>) -> Poll<()> {
         use std::os::fd::AsFd;

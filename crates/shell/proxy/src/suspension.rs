@@ -1,4 +1,5 @@
-//! Suspension: the control plane rejects the proxy, so its cached settings must not be used.
+//! Proxy suspension. A proxy is suspended while the control plane rejects its requests, because its
+//! cached settings can then no longer be trusted.
 
 use std::{future::pending, time::Duration};
 

@@ -28,7 +28,8 @@ impl SocketFile {
         }
         let socket = UnixSocket::new_stream()?;
         socket.bind(path)?;
-        // Before listening, so that no client connects under wider permissions.
+        // Set the mode before listening, so that no client can connect while the permissions are
+        // wider.
         if let Some(mode) = mode {
             fs::set_permissions(path, mode)?;
         }

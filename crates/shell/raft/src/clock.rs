@@ -23,7 +23,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 pub struct Clock {
     set_at: Instant,
     wall: Duration,
-    /// Total system suspend time since boot, at creation.
+    /// Total time that the system had spent suspended when this clock was created.
     asleep: Duration,
     /// Wall clock minus system uptime at creation, in milliseconds.
     boot_time: i64,

@@ -32,7 +32,7 @@ pub enum OpenError {
         source: io::Error,
     },
     /// The Raft library failed to start.
-    #[error("consensus cannot start: {0}")]
+    #[error("failed to start Raft: {0}")]
     Start(String),
 }
 
@@ -50,7 +50,7 @@ pub enum ProposeError {
     #[error(transparent)]
     Encode(#[from] StoredBytesError),
     /// Another server is the leader. Nothing was written.
-    #[error("this server does not lead the cluster; the leader is {leader}")]
+    #[error("this server is not the leader; the leader is {leader}")]
     NotLeader { leader: String },
     /// There is no leader: quorum is lost or the cluster is not bootstrapped. An in-flight write
     /// may still be applied.
@@ -58,7 +58,7 @@ pub enum ProposeError {
     NoLeader,
     /// The disk is full or failing, or a fatal error occurred. Nothing was written; reads still
     /// work.
-    #[error("writes are refused: {reason}")]
+    #[error("writes are disabled: {reason}")]
     Failed { reason: Arc<str> },
     /// The disk failed while the write was in flight. It may later be applied, atomically, or not
     /// at all.
@@ -72,7 +72,7 @@ pub enum ProposeError {
     },
     /// Not all servers support this command yet. Nothing was written.
     #[error(
-        "{command} needs servers that know commands of version {needs}, the cluster agreed on version {agreed}; start the newer release on every server"
+        "{command} requires command version {needs}, but the cluster is at version {agreed}; upgrade all servers"
     )]
     TooNew {
         command: &'static str,
@@ -91,7 +91,7 @@ pub enum ProposeError {
 pub enum NotReady {
     #[error("No cluster leader")]
     NoLeader,
-    #[error("this server does not lead the cluster; the leader is {leader}")]
+    #[error("this server is not the leader; the leader is {leader}")]
     NotLeader { leader: String },
     /// The log or the store failed.
     #[error("{reason}")]

@@ -43,7 +43,7 @@ impl Failure {
         self.0.send_if_modified(|health| {
             let is_first = !matches!(health, Health::Failed { .. });
             if is_first {
-                tracing::error!(reason, "consensus has failed; writes are refused from now on");
+                tracing::error!(reason, "Raft failed; writes are disabled until the agent restarts");
                 *health = Health::Failed { reason: reason.into() };
             }
             is_first
@@ -65,7 +65,7 @@ impl Failure {
                 Health::Failed { .. } => false,
             };
             if is_new {
-                tracing::error!(reason, "writes are refused until the disk works again");
+                tracing::error!(reason, "writes are disabled until the disk recovers");
                 *health = Health::Degraded { reason: reason.into() };
             }
             is_new
@@ -77,7 +77,7 @@ impl Failure {
         self.0.send_if_modified(|health| {
             let was_degraded = matches!(health, Health::Degraded { .. });
             if was_degraded {
-                tracing::info!("the disk works again; writes are accepted");
+                tracing::info!("the disk has recovered; writes are enabled");
                 *health = Health::Healthy;
             }
             was_degraded

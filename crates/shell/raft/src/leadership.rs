@@ -45,7 +45,7 @@ pub(crate) async fn track(
     match &raft.metrics().borrow_watched().running_state {
         Ok(()) | Err(Fatal::Stopped) => {}
         // No-op if the log or the state machine already recorded a failure.
-        Err(fatal) => failure.set(&format!("consensus has failed: {fatal}; restart the agent")),
+        Err(fatal) => failure.set(&format!("Raft failed: {fatal}; restart the agent")),
     }
     leadership.send_modify(|leadership| leadership.is_leader = false);
 }

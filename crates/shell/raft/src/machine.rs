@@ -41,8 +41,8 @@ const BATCH_BYTES: usize = 1 << 20;
 #[derive(Clone)]
 pub(crate) struct Machine {
     worker: Arc<Worker<Job>>,
-    /// Uncontended, since Raft serializes its calls. A `std` mutex, because poisoning stops the
-    /// machine after a panic in a command.
+    /// The applier. The lock is uncontended, since Raft serializes its calls. It is a `std` mutex,
+    /// because poisoning stops the state machine after a panic in a command.
     applier: Arc<Mutex<Applier>>,
     publisher: Arc<Publisher>,
     builder: Builder,
@@ -132,7 +132,7 @@ impl Machine {
     }
 
     fn stopped_error(&self) -> io::Error {
-        self.failure.record_fatal(io::Error::other("commands are no longer applied"))
+        self.failure.record_fatal(io::Error::other("the state machine has stopped"))
     }
 }
 
@@ -204,7 +204,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
 
 impl fmt::Debug for Machine {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Machine").finish_non_exhaustive()
+        f.debug_struct("StateMachine").finish_non_exhaustive()
     }
 }
 

@@ -20,7 +20,7 @@ use crate::{snapshot::SnapshotData, types::TypeConfig};
 pub(crate) struct NoOtherServers;
 
 fn unreachable() -> Unreachable<TypeConfig> {
-    Unreachable::from_string("there is no way to other servers")
+    Unreachable::from_string("multi-server Raft transport is not implemented")
 }
 
 impl RaftNetworkFactory<TypeConfig> for NoOtherServers {

@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// Default maximum size of an encoded command, in bytes: the maximum KV value (512 KiB) plus
-/// [overhead](ROOM_BESIDE_VALUE).
+/// [`COMMAND_OVERHEAD_BYTES`].
 pub const MAX_COMMAND_BYTES: usize = (512 << 10) + COMMAND_OVERHEAD_BYTES;
 /// Allowance for the parts of a command other than the KV value, in bytes.
 pub const COMMAND_OVERHEAD_BYTES: usize = 64 << 10;
@@ -200,7 +200,7 @@ impl Proposer {
             (Some(reason), _) => ProposeError::Unconfirmed { reason },
             (None, Fatal::Stopped) => ProposeError::Stopped,
             (None, fatal) => {
-                let reason = format!("consensus has failed: {fatal}; restart the agent");
+                let reason = format!("Raft failed: {fatal}; restart the agent");
                 self.failure.set(&reason);
                 ProposeError::Unconfirmed { reason: reason.into() }
             }
@@ -226,7 +226,7 @@ mod tests {
         let error = check_version(3, "KvPut", 2).unwrap_err().to_string();
         assert_eq!(
             error,
-            "KvPut needs servers that know commands of version 3, the cluster agreed on version 2; start the newer release on every server"
+            "KvPut requires command version 3, but the cluster is at version 2; upgrade all servers"
         );
     }
 }

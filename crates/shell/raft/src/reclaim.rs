@@ -159,7 +159,7 @@ mod tests {
         (0..3).for_each(|_| reclaimer.free(ThreadReporter(sender.clone())));
         let pause = reclaimer.pause.clone();
         drop((reclaimer, sender));
-        assert!(pause.wait(Duration::ZERO), "pauses have ended");
+        assert!(pause.wait(Duration::ZERO), "dropping the reclaimer cancels its delays");
         assert_eq!(receiver.iter().flatten().collect::<Vec<_>>(), ["raft-purge"; 3]);
     }
 

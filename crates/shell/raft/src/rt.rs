@@ -37,7 +37,7 @@ where
     tokio::spawn(future)
 }
 
-/// Lets the tasks that are ready run first.
+/// Yields to other ready tasks.
 pub async fn yield_now() {
     tokio::task::yield_now().await;
 }

@@ -27,7 +27,7 @@ use crate::{
 pub(crate) enum SnapshotData {
     /// The path of a complete file.
     File(PathBuf),
-    /// The version itself.
+    /// The store itself, for an in-memory server.
     Memory(Arc<Store>),
 }
 
@@ -185,7 +185,7 @@ struct Listing {
     unfinished: Vec<PathBuf>,
 }
 
-/// Lists the snapshots in a directory. Other files are left alone.
+/// Lists the snapshots in a directory, ignoring other files.
 fn list(directory: &Path) -> io::Result<Listing> {
     let mut listing = Listing { indexes: Vec::new(), unfinished: Vec::new() };
     for file in fs::read_dir(directory)? {
@@ -210,7 +210,7 @@ fn open_error(path: &Path, error: snapshot_file::ReadError) -> OpenError {
         error => OpenError::Damaged {
             path: path.into(),
             reason: format!(
-                "{error}; move it away to start from the snapshot before it and the log"
+                "{error}; move it elsewhere to recover from the previous snapshot and the log"
             ),
         },
     }

@@ -40,18 +40,18 @@ pub(crate) enum ReadError {
     #[error("it is not a snapshot written by this program")]
     Foreign,
     #[error(
-        "it has snapshot format {0}, this release reads up to {FORMAT}; start the newer release again"
+        "it uses snapshot format {0}, but this release supports up to {FORMAT}; run the newer release"
     )]
     Newer(u32),
-    #[error("it should have {expected} bytes and has {found}")]
+    #[error("it should be {expected} bytes long but is {found}")]
     Length { expected: u64, found: u64 },
-    #[error("its checksum is wrong, it is damaged")]
+    #[error("it is corrupt (checksum mismatch)")]
     Checksum,
     #[error("invalid Raft metadata: {0}")]
     Meta(#[from] StoredError),
     #[error("{0}")]
     Store(#[from] SnapshotError),
-    #[error("its name does not fit its content")]
+    #[error("its name does not match its log index")]
     Misnamed,
 }
 

@@ -178,7 +178,7 @@ fn reject_foreign_data(directory: &Path) -> Result<(), OpenError> {
     // Consul servers write `peers.info` with every log backend, and their log may also be named
     // `raft.db`.
     if directory.join("peers.info").try_exists().map_err(failed)? {
-        let reason = "it contains the data of a HashiCorp Consul server; move it away or use another data directory, and restore that server's state from a snapshot: see docs/start/migrating.md";
+        let reason = "it contains the data of a HashiCorp Consul server; move it elsewhere or use another data directory, and restore that server's state from a snapshot: see docs/start/migrating.md";
         return Err(OpenError::Damaged { path: directory.into(), reason: reason.to_owned() });
     }
     if directory.join("raft.db").try_exists().map_err(failed)? {
@@ -189,7 +189,7 @@ fn reject_foreign_data(directory: &Path) -> Result<(), OpenError> {
         // mke2fs creates `lost+found`, and the directory may be a mount point.
         if !name.starts_with("raft.db") && !name.starts_with("snapshot-") && name != "lost+found" {
             let reason = format!(
-                "it holds {name:?}, which another program left there; give the agent another data directory"
+                "it contains {name:?}, which belongs to another program; use a different data directory"
             );
             return Err(OpenError::Damaged { path: directory.into(), reason });
         }

@@ -20,11 +20,11 @@ const MAX_DEPTH: usize = 100;
 /// A decoding failure. It never quotes the input, which may contain secrets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum StoredError {
-    /// The bytes are damaged or foreign.
-    #[error("it is damaged or was not written by this program")]
+    /// The bytes are corrupt or were written by another program.
+    #[error("it is corrupt or was not written by this program")]
     Damaged,
     /// Written by a newer release, in this format version.
-    #[error("it has format {0}, this release reads up to {FORMAT}; start the newer release again")]
+    #[error("it uses format {0}, but this release supports up to {FORMAT}; run the newer release")]
     Newer(u8),
 }
 

@@ -91,8 +91,8 @@ impl CaManager {
         let is_other = |key| ca.active().is_some_and(|root| !pki::is_key_of(key, root));
         if configured.is_some_and(is_other) {
             tracing::warn!(
-                "connect.ca_config.private_key is not the key of the CA, and has no effect: it is for the first start of a \
-                 cluster; use consul connect ca set-config"
+                "connect.ca_config.private_key does not match the CA's key and is ignored: it \
+                 applies only when a cluster first starts; use consul connect ca set-config"
             );
         }
     }
@@ -155,14 +155,14 @@ impl CaManager {
         let is_due = |root| self.certificate().needs_renewal(root, now / 1_000);
         if ca.active().is_some_and(is_due) {
             if self.certificate().is_not_yet_valid(now / 1_000) {
-                tracing::warn!("the clock was set back: peers get a new certificate");
+                tracing::warn!("the clock was set back; reissuing the server certificate for peers");
             }
             self.renew_certificate()?;
         }
         self.prune_old_roots(now).await
     }
 
-    /// Removes the roots that no certificate in use can need any more.
+    /// Removes retired roots once all certificates that they signed have expired.
     async fn prune_old_roots(&self, now: u64) -> Result<(), RpcError> {
         let store = self.replica.store();
         let Some(ca) = store.ca_state() else { return Ok(()) };
@@ -174,7 +174,8 @@ impl CaManager {
         self.replica.command(command).await.map(drop)
     }
 
-    /// Returns the CA, waiting up to `hold` for a new cluster's leader to initialize it.
+    /// Returns the CA, waiting up to `rpc_hold_timeout` for a new cluster's leader to initialize
+    /// it.
     pub(crate) async fn wait_for_ca(&self) -> Result<Arc<CaState>, RpcError> {
         let mut changes = self.replica.consensus().subscribe_to(&[TableId::Ca]);
         let initialized = async {
@@ -203,17 +204,17 @@ impl CaManager {
         self.wait_for_ca().await?;
         let store = self.replica.store();
         let (ca, index) = (store.ca_state(), store.ca_index());
-        let ca = ca.ok_or_else(|| RpcError::Conflict("the CA was removed meanwhile".into()))?;
+        let ca = ca.ok_or_else(|| RpcError::Conflict("the CA was removed concurrently".into()))?;
         let is_stale = params.index.is_some_and(|expected| expected != index);
         let now = rt::unix_millis();
         // Key generation can take seconds, so it runs on a blocking thread.
         let changed = rt::blocking(move || updated_ca(&ca, params, now)).await;
         let Some(ca) = changed.map_err(|error| RpcError::internal(&error))?? else { return Ok(()) };
-        // Checked only now: if the CA is as requested already, a repeated request succeeds though
-        // its index is outdated.
+        // The index is checked last, so that repeating a request that was already applied succeeds
+        // despite its outdated index.
         if is_stale {
             let text =
-                "ModifyIndex did not match existing: read the configuration again, and change that";
+                "ModifyIndex did not match existing: read the current configuration and retry";
             return Err(RpcError::Conflict(text.into()));
         }
         let root = ca.active().map(|root| root.id.clone());
@@ -227,7 +228,7 @@ impl CaManager {
                 }
                 Ok(())
             }
-            false => Err(RpcError::Conflict("the CA was changed meanwhile; try again".into())),
+            false => Err(RpcError::Conflict("the CA was modified concurrently; try again".into())),
         }
     }
 

@@ -331,7 +331,8 @@ impl ClusterClient {
         params: RestoreArchive,
     ) -> Result<Vec<String>, RpcError> {
         self.local.replica.wait_ready().await?;
-        // An upload can take long, and the restore before it may have replaced all tokens.
+        // Authorize again: the upload may have taken a long time, and an earlier restore may have
+        // replaced all tokens.
         self.authorize_snapshot(caller)?;
         rt::Uncancelled::new(Arc::clone(&self.local.restorer).restore_archive(upload, params)).await
     }
@@ -353,8 +354,8 @@ impl ClusterClient {
         Some(Caller::Client(Some(secret)))
     }
 
-    /// Returns when the result is due, with the identity to filter for; `None` if the caller gets
-    /// the unfiltered result.
+    /// Authorizes the query and blocks until its result is due. Returns the identity to filter the
+    /// result for, or `None` if no filtering is needed.
     async fn authorize_and_wait(
         &self,
         caller: &Caller,

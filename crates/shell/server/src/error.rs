@@ -17,7 +17,7 @@ pub enum RpcError {
     #[error("No cluster leader")]
     NoLeader,
     /// This server is a follower. Retry at the leader.
-    #[error("this server does not lead the cluster; the leader is {leader}")]
+    #[error("this server is not the leader; the leader is {leader}")]
     NotLeader {
         /// The leader's RPC address, `host:port`.
         leader: String,
@@ -31,7 +31,7 @@ pub enum RpcError {
     /// The caller lacks a permission, or a peer or an auth method rejected its credentials.
     #[error("{0}")]
     PermissionDenied(String),
-    /// The request is malformed, or cannot work with this configuration. Change one of them.
+    /// The request is malformed, or is not supported by the current configuration.
     #[error("{0}")]
     InvalidRequest(String),
     /// The state store rejected the command and changed nothing.
@@ -43,7 +43,7 @@ pub enum RpcError {
     /// The request exceeds a size limit. Make it smaller.
     #[error("{0}")]
     TooLarge(String),
-    /// A rate limit or a full write queue turned the request away. Retry with backoff.
+    /// The request was rejected by a rate limit or a full write queue. Retry with backoff.
     #[error("{0}")]
     RateLimited(String),
     /// The server cannot serve the request yet, for example because its disk is full or its CA is

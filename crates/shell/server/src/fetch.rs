@@ -34,7 +34,7 @@ const MAX_REDIRECTS: usize = 10;
 
 const PRODUCT: &str = concat!("proconsul/", env!("CARGO_PKG_VERSION"));
 
-/// Headers about the connection. They are never copied from a client's signed request.
+/// Connection-level headers, which are never copied from a client's signed request.
 const CONNECTION_HEADERS: [&str; 9] = [
     "host",
     "content-length",
@@ -96,7 +96,7 @@ impl<'f> Fetch<'f> {
         loop {
             let attempt = Box::pin(self.follow(&proxy::from_environment));
             let outcome = rt::timeout_at(rt::now() + REQUEST_TIMEOUT, attempt).await;
-            let timed_out = |_| Err(format!("no answer within {} s", REQUEST_TIMEOUT.as_secs()));
+            let timed_out = |_| Err(format!("timed out after {} s", REQUEST_TIMEOUT.as_secs()));
             let outcome = outcome.unwrap_or_else(timed_out);
             let Some(delay) = retry.delay(retries, rt::now() - start, outcome.as_ref().ok()) else {
                 return outcome;
@@ -106,8 +106,8 @@ impl<'f> Fetch<'f> {
         }
     }
 
-    /// One attempt. Only GET follows redirects, so signed requests and tokens in a body go nowhere
-    /// else.
+    /// Makes one attempt. Only GET follows redirects, so that signed requests and tokens in a body
+    /// are never sent to another URL.
     async fn follow(&self, proxy_for: ChooseProxy<'_>) -> Result<FetchResponse, String> {
         let (mut url, mut headers) = (self.url.to_owned(), self.headers.clone());
         for _ in 0..=MAX_REDIRECTS {
@@ -154,7 +154,8 @@ impl<'f> Fetch<'f> {
         round_trip(TokioIo::new(stream.map_err(|error| error.to_string())?), request).await
     }
 
-    /// `proxy` is set if a proxy reads the request itself instead of tunnelling it.
+    /// Builds the HTTP request. `proxy` is set if the request is sent to a forward proxy rather
+    /// than through a tunnel.
     fn request(
         &self,
         uri: &Uri,

@@ -8,7 +8,7 @@ use wire_grpc::{MAX_MESSAGE_BYTES, PeerStreamServiceServer};
 
 use crate::peers::{PeerStreamHandler, PeeringManager};
 
-/// The services for the gRPC ports. The listener may be plain or TLS.
+/// Builds the services for the gRPC ports, for both plaintext and TLS listeners.
 pub(crate) fn routes(peerings: &PeeringManager) -> Routes {
     let peer_stream = PeerStreamServiceServer::new(PeerStreamHandler::new(peerings.clone()))
         .max_decoding_message_size(MAX_MESSAGE_BYTES)

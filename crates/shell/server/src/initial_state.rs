@@ -34,15 +34,16 @@ impl InitialState {
         self.initialised.cancelled().await;
     }
 
-    /// Returns `true` if the leader may be reported. This includes after a failed attempt: an
-    /// unusable CA configuration must not make the rest of the server look unavailable.
+    /// Returns `true` if the leader may be reported to clients. This is also the case after a
+    /// failed attempt, because an unusable CA configuration must not make the rest of the server
+    /// look unavailable.
     pub(crate) fn is_initialised(&self) -> bool {
         // The store is checked too, so that a client that has seen the CA also sees a leader.
         self.initialised.is_cancelled() || self.has_initial_state()
     }
 
-    /// Makes one attempt; the leader's tasks retry what fails. Returns the result of
-    /// [`Self::register_and_init_ca`].
+    /// Attempts once to write the initial state; the leader tasks retry any failures. Returns the
+    /// result of [`Self::register_and_init_ca`].
     pub(crate) async fn write_initial_state(&self) -> bool {
         if self.replica.options().acl.enabled
             && let Err(error) = write_builtin_acl(&self.replica).await
@@ -82,7 +83,7 @@ impl InitialState {
         }
         let initialised = self.ca.initialise_ca().await;
         if let Err(error) = &initialised {
-            tracing::error!(%error, "failed to initialise the CA; peering is not possible until it works");
+            tracing::error!(%error, "failed to initialise the CA; peering is unavailable until this succeeds");
         }
         registered.is_ok() && initialised.is_ok()
     }

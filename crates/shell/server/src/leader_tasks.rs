@@ -125,7 +125,7 @@ impl LeaderTasks {
         let (this, term) = (Arc::clone(self), term.clone());
         self.tasks.spawn(async move {
             while rt::spawn(task(Arc::clone(&this), term.clone())).await.is_err() {
-                tracing::error!("a leader task panicked; restarting it. This is a bug");
+                tracing::error!("a leader task panicked and will be restarted; please report this bug");
                 if !term.sleep(RETRY_INTERVAL).await {
                     return;
                 }

@@ -32,8 +32,9 @@ impl Membership {
         self.remove_former_names(Scope::default()).await
     }
 
-    /// Deregisters nodes that have this server's ID under another name. A rename removes them by
-    /// itself, but not one that was applied before the upgrade to this release was complete.
+    /// Deregisters nodes that have this server's ID under another name. A rename normally removes
+    /// the old node, but not if it was applied before the cluster finished upgrading to this
+    /// release.
     async fn remove_former_names(&self, scope: Scope) -> Result<(), RpcError> {
         let former =
             state::node_ids::other_nodes_with_id(&self.replica.store(), &scope, &self.local_node());
@@ -54,7 +55,7 @@ impl Membership {
     fn warn_of_duplicate_node_ids(&self) {
         for ((partition, id), names) in state::node_ids::duplicate_node_ids(&self.replica.store()) {
             let nodes = names.join(", ");
-            tracing::warn!(%partition, %id, ?nodes, "several nodes have one ID, and registering it under another name deletes them all; deregister the stale ones, or give each its own ID");
+            tracing::warn!(%partition, %id, ?nodes, "several nodes share one ID, and registering that ID under another name deletes them all; deregister the stale nodes, or give each its own ID");
         }
     }
 

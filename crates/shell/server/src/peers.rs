@@ -89,7 +89,7 @@ impl PeeringManager {
         if self.replica.options().peering == PeeringSwitch::Unset && self.peering_enabled() {
             tracing::warn!(
                 target: "server::leader_tasks",
-                "the state holds peerings and peering.enabled is not set: peering is on; set peering {{ enabled = true }} to say so"
+                "peering.enabled is not set, but peering is enabled because the store contains peerings; set peering {{ enabled = true }} to silence this warning"
             );
         }
     }
@@ -167,7 +167,7 @@ impl PeeringManager {
         let command = Command::ImportBegin { id: id.clone(), peer_id: peer_id.cloned() };
         match self.replica.command(command).await? {
             Accepted::Index(epoch) => Ok(epoch),
-            _ => Err(RpcError::Internal("the stream got no epoch".into())),
+            _ => Err(RpcError::Internal("starting the import returned no epoch".into())),
         }
     }
 }

@@ -95,7 +95,8 @@ impl QueryEngine {
         self.blocked_readers.load(Ordering::Relaxed)
     }
 
-    /// Number of distinct rows and ranges watched for blocked readers and cached results.
+    /// Returns the number of distinct rows and ranges watched for blocked readers and cached
+    /// results.
     pub(crate) fn watched_keys(&self) -> usize {
         self.replica.consensus().watchers().watched_keys()
     }
@@ -194,7 +195,8 @@ impl QueryEngine {
         QueryResult { result, index: read.index.max(identity.index()), filtered_by_acls, ..read }
     }
 
-    /// Callers who may read everything keep sharing the unfiltered result and its encodings.
+    /// Returns the part of `all` that `identity` may read, and whether anything was removed.
+    /// Callers that may read everything keep sharing the unfiltered result and its encodings.
     fn visible_part<Q: Query>(
         &self,
         query: &Q,

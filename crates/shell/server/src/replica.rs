@@ -95,8 +95,8 @@ impl Replica {
         Ok(reply?.accepted()?)
     }
 
-    /// Waits up to `hold` for the cluster to agree on this apply version, which a new cluster does
-    /// shortly after its first election.
+    /// Waits up to `rpc_hold_timeout` for the cluster to agree on this apply version, which a new
+    /// cluster does shortly after its first election.
     async fn wait_for_apply_version(&self, version: u32) {
         let mut changes = self.consensus().subscribe();
         let agreed = async {
@@ -119,7 +119,7 @@ impl Replica {
         if self.consensus().is_ready() {
             return Ok(());
         }
-        // Boxed so that its memory is freed before the long wait for rows.
+        // Boxed so that this future's memory is freed before a blocking query starts its long wait.
         Box::pin(self.ready(rt::now() + self.options().rpc_hold_timeout)).await
     }
 

@@ -27,7 +27,7 @@ const MAX_ROWS: usize = 200_000;
 /// Fixed cost of an entry, in rows.
 const ENTRY_COST: usize = 8;
 /// Lifetime of an entry. Without it, one-off lookups of unknown names would stay forever, because
-/// nothing invalidates them. A hot query pays for it with one more run.
+/// nothing invalidates them. The cost is that a hot query is recomputed once per lifetime.
 const ENTRY_TTL: Duration = Duration::from_secs(60);
 /// Total size of cached encodings. Beyond it, results are encoded for each reader.
 const MAX_ENCODED_BYTES: usize = 128 * 1024 * 1024;

@@ -15,9 +15,9 @@ pub trait RpcQuery: Query + Into<QueryRequest> {
     fn from_response(response: QueryResponse) -> Option<Self::Output>;
 }
 
-/// The inputs of a service's topology. First the intentions, `service-defaults` and
-/// `proxy-defaults`; then the gateway links (for a local service), the local instances (for an
-/// imported one), and the instances of the catalogs in view.
+/// The queries needed to compute a service's topology. The first tuple reads intentions,
+/// `service-defaults` and `proxy-defaults`. The second reads gateway services (for a local
+/// service), local instances (for an imported one), and a catalog dump.
 pub type TopologyQuery = (
     (query::IntentionList, query::ConfigEntryGet, query::ConfigEntryGet),
     (Option<query::AllGatewayServices>, Option<query::InstanceList>, query::CatalogDump),

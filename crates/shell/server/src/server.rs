@@ -148,7 +148,7 @@ impl Server {
         self.replica.store()
     }
 
-    /// True if this start found no Raft log and created one.
+    /// Returns `true` if no Raft log existed at startup and a new one was created.
     pub fn has_new_log(&self) -> bool {
         self.replica.consensus().has_new_log()
     }
@@ -166,22 +166,22 @@ impl Server {
         self.initial_state.initialised().await;
     }
 
-    /// The number of sessions with a running TTL timer.
+    /// Returns the number of sessions with a running TTL timer.
     pub fn ttl_session_count(&self) -> usize {
         self.sessions.ttl_session_count()
     }
 
-    /// The number of blocking queries that are waiting for a change.
+    /// Returns the number of blocking queries that are waiting for a change.
     pub fn waiting_readers(&self) -> u64 {
         self.queries.blocked_readers()
     }
 
-    /// The number of distinct rows and ranges that are watched.
+    /// Returns the number of distinct rows and ranges that are watched.
     pub fn watched_keys(&self) -> usize {
         self.queries.watched_keys()
     }
 
-    /// The current shared result of a query, without ACL checks.
+    /// Returns the current shared result of a query, without ACL checks.
     pub fn cached_result<Q: Query>(&self, query: &Q) -> Arc<CachedResult<Q::Output>> {
         self.queries.cached(query)
     }

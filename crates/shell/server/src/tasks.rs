@@ -1,4 +1,5 @@
-//! Lifetimes of background work: the whole server's, and one term of leadership.
+//! Lifetimes of background tasks: [`Tasks`] for the whole server, and [`Term`] for one period of
+//! leadership.
 
 use std::time::Duration;
 
@@ -56,7 +57,8 @@ impl Term {
         (Self { token: token.clone(), tasks: tasks.clone() }, token.drop_guard())
     }
 
-    /// A token that is cancelled with the loss of leadership, and can be cancelled earlier.
+    /// Returns a token that is cancelled when leadership is lost, and can also be cancelled
+    /// earlier.
     pub(crate) fn child_token(&self) -> CancellationToken {
         self.token.child_token()
     }

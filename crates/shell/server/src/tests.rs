@@ -1,5 +1,5 @@
-//! A whole server: its first start, and a wall clock that is stepped. These tests run on one
-//! thread, whose wall clock [`rt::CLOCK_ERROR`] sets.
+//! Tests of a whole server: its first startup, and its behaviour when the wall clock is stepped.
+//! Each test runs on one thread, whose wall clock is offset by [`rt::CLOCK_ERROR`].
 
 use std::{net::Ipv4Addr, path::Path, time::Duration};
 
@@ -120,7 +120,7 @@ fn assert_usable(server: &Server) {
 #[tokio::test]
 async fn reports_leader_only_after_initial_state() {
     let server = Server::open(options(None)).await.unwrap();
-    wait_until("a leader is named", || server.cluster().status().leader.is_some()).await;
+    wait_until("a leader is reported", || server.cluster().status().leader.is_some()).await;
     assert_usable(&server);
     server.shutdown().await;
 }

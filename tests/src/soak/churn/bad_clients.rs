@@ -64,7 +64,7 @@ impl BadClient {
         let partial = PARTIAL_REQUESTS[self.random.below(PARTIAL_REQUESTS.len() as u64) as usize];
         stream.write_all(partial)?;
         context.stop.pause(Duration::from_millis(self.random.below(3_000)));
-        // Close with or without unread data; the server must survive both.
+        // Close the connection with or without unread data. The server must handle both cases.
         if self.random.below(2) == 0 {
             stream.set_nonblocking(true)?;
             let _ = stream.read(&mut [0; 4096]);

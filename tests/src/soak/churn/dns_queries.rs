@@ -8,7 +8,7 @@ use crate::random::Random;
 use crate::soak::side::Side;
 use crate::soak::tally::Counter;
 
-/// A, AAAA, SRV, TXT, ANY.
+/// Record types to query: A, AAAA, SRV, TXT and ANY.
 const TYPES: [u16; 5] = [1, 28, 33, 16, 255];
 
 #[derive(Debug)]

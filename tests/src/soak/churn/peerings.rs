@@ -43,8 +43,8 @@ impl Peerings {
     }
 }
 
-/// Deletes the second peering if it exists. It may already be going away after termination by the
-/// peer.
+/// Deletes the second peering if it exists. Its removal may already have started if the peer
+/// terminated it.
 fn delete(side: &Side) -> Result<(), String> {
     let path = format!("/v1/peering/{}", side.second_peer);
     let response = http::request(side.http, "DELETE", &path, "")?;

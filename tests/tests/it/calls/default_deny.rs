@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use super::{Backend, call, echo};
 use crate::consul;
 
-/// Management token, used only to create and revoke tokens and to observe.
+/// Management token, used only for test setup, token changes and reading state.
 const MANAGEMENT: &str = "7e57f00d-0000-4000-8000-00000000c0de";
 
 struct AclCluster<'s> {
@@ -81,7 +81,7 @@ impl<'s> AclCluster<'s> {
     /// Registers a service and starts its sidecar, both with the service's token.
     fn sidecar(&self, service: &str, port: u16, upstreams: &Value) -> (Process, Token) {
         let (token, public) = (self.identity(service), ports::free_port());
-        // The default check, but more frequent.
+        // The same TCP check as the default, with a shorter interval.
         let check = json!({"TCP": format!("127.0.0.1:{public}"), "Interval": "1s"});
         let sidecar = json!({"Port": public, "Check": check, "Proxy": {"Upstreams": upstreams}});
         let body = json!({"Name": service, "Port": port, "Connect": {"SidecarService": sidecar}});
@@ -127,7 +127,7 @@ fn assert_denied(port: u16, backend: &Backend, context: &str) {
 
 fn logs(proxy: &Process, text: &str) {
     let found = || Some(proxy.log()).filter(|log| !log.contains(text)).map_or(Ok(()), Err);
-    poll::until(WAIT_TIMEOUT, found).unwrap_or_else(|log| panic!("no {text:?} in\n{log}"));
+    poll::until(WAIT_TIMEOUT, found).unwrap_or_else(|log| panic!("{text:?} not found in the log:\n{log}"));
 }
 
 #[test]
@@ -181,7 +181,8 @@ fn minimal_tokens_cover_peering_calls_and_revocation() {
     alpha.wait_for_db_status("", "critical");
     beta.wait_for_db_status("peer=east", "critical");
 
-    // An intention changed during the suspension applies from the first connection.
+    // An intention that changes while the sidecar is suspended applies to the first connection
+    // after it resumes.
     set("deny");
     alpha.identity("db");
     beta.wait_for_db_status("peer=east", "passing");
@@ -217,7 +218,7 @@ fn sidecar_suspends_without_permission_and_survives_token_rotation() {
     );
     wait_for_successful_call(local, [&db, &web]);
 
-    // The file is replaced before the old token is deleted.
+    // Rotate the token: the token file is replaced before the old token is deleted.
     let (old, token) = (token, alpha.identity("db"));
     alpha.modify_token("DELETE", &old, &Value::Null);
     call(local).unwrap();
@@ -227,7 +228,8 @@ fn sidecar_suspends_without_permission_and_survives_token_rotation() {
     assert_denied(local, &backend, "without service:write");
     logs(&db, "lacks permission 'service:write' on \"db\"); grant that permission");
 
-    // Cached rules are not restored when the agent becomes unreachable.
+    // A suspended sidecar does not fall back to its cached intentions when the agent becomes
+    // unreachable.
     alpha.agent.process.kill().unwrap();
     logs(&db, "check that the agent is running");
     assert_denied(local, &backend, "rejected, and then without an agent");
@@ -239,7 +241,7 @@ fn sidecar_suspends_without_permission_and_survives_token_rotation() {
     let rules = r#"service "web" { policy = "write" } service_prefix "" { policy = "read" }"#;
     alpha.token_with_rules("no-nodes", rules);
     alpha.modify_token("PUT", &web_token, &json!({"Policies": [{"Name": "no-nodes"}]}));
-    let is_hidden = || match call(local).is_err() && web.log().contains("ACLs hide its instances") {
+    let is_hidden = || match call(local).is_err() && web.log().contains("its instances are filtered by ACLs") {
         true => Ok(()),
         false => Err(web.log()),
     };

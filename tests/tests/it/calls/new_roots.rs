@@ -10,8 +10,8 @@ use super::{MeshFixture, call, echo};
 /// CA configuration with a different key size, which triggers a root rotation.
 const ROTATING_CA_CONFIG: &str = r#"{"Provider": "consul", "Config": {"PrivateKeyBits": 384}}"#;
 
-/// Waits until the service's leaf certificate has a serial number other than the given one, and
-/// returns it.
+/// Waits until the service has a leaf certificate whose serial number is not `old_serial`, and
+/// returns the new serial number.
 fn leaf(cluster: &Cluster, service: &str, old_serial: &str) -> String {
     let path = format!("/v1/agent/connect/ca/leaf/{service}");
     let leaf = cluster

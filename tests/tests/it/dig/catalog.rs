@@ -14,8 +14,8 @@ pub(super) struct Catalog {
     port: u16,
 }
 
-/// Node, node address, service, service address (or empty), tags, status and weights. An address is
-/// a table placeholder such as `n1`, or a host name.
+/// A service instance: node, node address, service, service address (or empty), tags, status and
+/// weights. An address is a table placeholder such as `n1`, or a host name.
 struct Instance(
     &'static str,
     &'static str,
@@ -123,7 +123,8 @@ impl Catalog {
         self.put(agent, node);
     }
 
-    /// Registers `count` instances on separate nodes, optionally with their own service addresses.
+    /// Registers `count` instances on separate nodes. With `own`, each instance has a service
+    /// address distinct from its node address.
     pub(super) fn register_many(&self, agent: &Agent, service: &str, count: u8, own: bool) {
         for n in 1..=count {
             let address = |third: u8| format!("10.{}.{third}.{n}", self.network);

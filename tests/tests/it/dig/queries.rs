@@ -25,7 +25,7 @@ fn exporter(scratch: &Scratch, local: &Resolver, node: &'static str, port: u16) 
 fn wait_for_ports(local: &Resolver, ports: &[&str]) {
     let result = poll::until(WAIT_TIMEOUT, || {
         let reply = local.dig("web.query.consul SRV");
-        // `name ttl IN SRV priority weight port target`
+        // Each record has the form `name ttl IN SRV priority weight port target`.
         let found: Vec<&str> =
             reply.answer.iter().filter_map(|line| line.split_whitespace().nth(6)).collect();
         if found == ports { Ok(()) } else { Err(format!("{reply:?}")) }

@@ -1,4 +1,5 @@
-//! A mock upstream resolver that serves only the `example.` domain.
+//! A mock upstream resolver that has records only for the `example.` domain and for reverse
+//! lookups.
 
 use std::net::{Ipv4Addr, UdpSocket};
 use std::sync::Arc;
@@ -11,7 +12,7 @@ const CNAME: u16 = 5;
 const PTR: u16 = 12;
 const AAAA: u16 = 28;
 
-/// TTL of its records, in seconds.
+/// TTL of the mock recursor's records, in seconds.
 const TTL: u32 = 99;
 
 /// A running mock recursor on an ephemeral port. It stops on drop.

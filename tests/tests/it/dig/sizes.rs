@@ -110,6 +110,6 @@ fn caps_non_edns_answers_at_eight_and_can_disable_compression() {
     let plain = start(&scratch, settings);
     assert_sizes(&plain, &[size("+noedns +ignore A", Some(8), 512)], false);
     let all = plain.dig("many.service.consul A +tcp +noedns");
-    // Header, question, and per record a 21-byte name plus 14 bytes.
+    // The size is the header, the question, and a 21-byte name plus 14 bytes for each record.
     assert_eq!((all.answer.len(), all.size), (60, 12 + 25 + 60 * (21 + 14)));
 }

@@ -61,6 +61,6 @@ fn defaults_to_the_agents_partition() {
             result if result == "NOERROR" => Ok(()),
             result => Err(result),
         });
-    assert_eq!(result, Ok(()), "the agent is in its partition");
+    assert_eq!(result, Ok(()), "the agent's node should resolve in its own partition");
     resolver.assert_table(&catalog, include_str!("partition.table"));
 }

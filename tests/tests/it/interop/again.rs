@@ -19,8 +19,8 @@ mod with_another_cluster {
     for_each_pair!(super::other_cluster_scenario);
 }
 
-/// Re-points the name to another cluster while the first stream is still healthy. A Consul dialer
-/// would keep the old stream.
+/// Points the peer name at another cluster while the first stream is still healthy. Skipped for a
+/// Consul dialer, which would keep the old stream.
 fn other_cluster_scenario(pair: Pair) {
     if pair.dialer == Implementation::Oracle {
         return;
@@ -78,7 +78,8 @@ fn scenario(pair: Pair) {
     clusters.assert_no_panics();
 }
 
-/// Checks that `service` replicates in both directions and that earlier imports are gone.
+/// Checks that `service` replicates in both directions and that the `previous` imports have been
+/// removed.
 fn assert_replication(directions: [(&Cluster, &Cluster); 2], previous: &[&str], service: &str) {
     for (exporter, importer) in directions {
         exporter.register(service, 9001);

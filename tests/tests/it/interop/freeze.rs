@@ -12,7 +12,7 @@ const MAX_HEALTHY_AGE_MS: u64 = 20_000;
 
 for_each_pair!(scenario);
 
-/// Freezes the acceptor. peering/I-9
+/// Freezes the acceptor. Covers peering/I-9.
 fn scenario(pair: Pair) {
     let Some(clusters) = pair.start("freeze") else { return };
     clusters.connect();
@@ -32,15 +32,15 @@ fn scenario(pair: Pair) {
 
     frozen.agent.process.signal("STOP").unwrap();
     if pair == Pair::OURS {
-        // Nothing has changed, but a frozen peer cannot prove it. Retry, because an earlier proof
-        // may still be in flight.
+        // The data is unchanged, but a frozen peer cannot send a freshness proof. Retry, because an
+        // earlier proof may still be in flight.
         let fails = || {
             watcher.wait_synced("2s").err().ok_or("reported as synced although the peer is frozen")
         };
         let message = poll::until(WAIT_TIMEOUT, fails).unwrap();
         assert!(message.contains("Peering to-alpha is ACTIVE and not synced"), "{message}");
     }
-    // Takes up to 45 s, or up to two minutes with Consul.
+    // Detecting the failure takes up to 45 s, or up to two minutes with Consul.
     watcher.wait_for_state("FAILING");
     let old = query_web(watcher);
     assert_eq!(old.json()[0]["Service"]["Service"], "web");
@@ -84,5 +84,5 @@ fn query_web(watcher: &Cluster) -> HttpReply {
 
 fn age(response: &HttpReply) -> u64 {
     let age = response.header("X-Consul-Peer-Age-Ms").and_then(|age| age.parse().ok());
-    age.unwrap_or_else(|| panic!("no age: {:?}", response.headers))
+    age.unwrap_or_else(|| panic!("missing X-Consul-Peer-Age-Ms header: {:?}", response.headers))
 }

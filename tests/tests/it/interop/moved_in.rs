@@ -1,5 +1,5 @@
-//! Migration from Consul: our server replaces a Consul server at the same addresses and restores
-//! its snapshot. Its Consul peer keeps working without any change.
+//! Migration from Consul: a Proconsul server replaces a Consul server at the same addresses and
+//! restores its snapshot. Its Consul peer keeps working without any change.
 
 use model::{Secret, Str, peering::TrustBundle};
 use pki::ServiceIdentity;
@@ -22,7 +22,8 @@ fn migrates_acceptor_from_consul_snapshot() {
     scenario(|acceptor, dialer| (acceptor, dialer));
 }
 
-/// `roles` maps (acceptor, dialer) to (migrating, remaining).
+/// Migrates one of two peered Consul clusters. `roles` maps (acceptor, dialer) to (migrating,
+/// remaining).
 fn scenario(roles: fn(Cluster, Cluster) -> (Cluster, Cluster)) {
     let Some(oracle) = Implementation::Oracle.binary() else { return };
     let scratch = Scratch::new("moved-in").unwrap();

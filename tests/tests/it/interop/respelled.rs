@@ -19,8 +19,8 @@ fn scenario(pair: Pair) {
         let proxies = format!("/v1/health/connect/web?peer={}", importer.peer);
         for name in ["web", "Web", "WEB"] {
             exporter.export(&[name]);
-            // Wait for the full sync, since an importer that drops the proxy would have it briefly
-            // first.
+            // Wait for the full sync first. An importer that wrongly drops the proxy would still
+            // list it briefly before the sync completes.
             exporter.expect_synced();
             let id = format!("{name}-sidecar-proxy-instance-0");
             importer.wait_for(&proxies, &id, |rows| rows[0]["Service"]["ID"] == *id);

@@ -1,5 +1,5 @@
-//! SIGKILL of either side while both take writes. Each must converge on exactly what the other
-//! exports.
+//! Kills each side with SIGKILL while both sides accept writes. Each must then converge on exactly
+//! the other's exports.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 

@@ -11,7 +11,7 @@ const INSTANCES: usize = 5;
 
 for_each_pair!(scenario);
 
-/// peering/I-13
+/// Covers peering/I-13.
 fn scenario(pair: Pair) {
     let Some(clusters) = pair.start("many") else { return };
     let names: Vec<String> = (0..SERVICES).map(|number| format!("service-{number:03}")).collect();

@@ -27,7 +27,7 @@ fn scenario(pair: Pair) {
 
     for (ours, _) in clusters.our_sides() {
         let message = ours.wait_synced("1s").unwrap_err();
-        assert!(message.contains(ours.peer), "there is no such peering yet: {message}");
+        assert!(message.contains(ours.peer), "the error should name the missing peering: {message}");
     }
     clusters.connect();
     for (ours, _) in clusters.our_sides() {
@@ -37,7 +37,7 @@ fn scenario(pair: Pair) {
         }
     }
 
-    // The very next call covers our own changes.
+    // After a local change, a single `-wait=synced` call guarantees that the peer has imported it.
     for (ours, other) in clusters.our_sides() {
         let writer = Writer::for_cluster(ours);
         for change in 0..CHANGES {
@@ -47,7 +47,8 @@ fn scenario(pair: Pair) {
             ours.expect_synced();
             assert_converged(ours, other, std::slice::from_ref(name));
             if pair == Pair::OURS {
-                // It also covers the peer's changes if the peer supports proofs.
+                // On the importer, the call also waits for the peer's changes if the peer supports
+                // proofs.
                 writer.deregister(name, 1).unwrap();
                 other.expect_synced();
                 assert_converged(ours, other, std::slice::from_ref(name));

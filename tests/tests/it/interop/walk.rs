@@ -12,13 +12,13 @@ mod the_dialer_deletes {
     for_each_pair!(super::dialer_deletes_scenario);
 }
 
-/// peering/T-43, peering/I-1, peering/I-2, peering/I-10, peering/I-21
+/// Covers peering/T-43, peering/I-1, peering/I-2, peering/I-10 and peering/I-21.
 fn acceptor_deletes_scenario(pair: Pair) {
     let Some(clusters) = run_lifecycle(pair) else { return };
     check_deletion(&clusters, &clusters.acceptor, &clusters.dialer);
 }
 
-/// peering/I-21
+/// Covers peering/I-21.
 fn dialer_deletes_scenario(pair: Pair) {
     let Some(clusters) = run_lifecycle(pair) else { return };
     check_deletion(&clusters, &clusters.dialer, &clusters.acceptor);

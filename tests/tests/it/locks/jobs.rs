@@ -53,7 +53,8 @@ fn all_job_processes_end_however_lock_exits() {
         }
         let status = holder.wait(WAIT_TIMEOUT).unwrap();
         for pid in processes {
-            // A command that exits by itself has released the lock, so the job must be gone.
+            // If `consul lock` exited normally, it has released the lock, so the job must already
+            // have ended.
             assert!(status.code().is_none() || !is_running(pid), "{cause}: {}", holder.log());
             wait_for_exit(pid, cause);
         }
@@ -121,7 +122,7 @@ fn interrupted_job_counts_as_failed_child() {
     let (scratch, agent) = setup("lock-cut-short");
     for (name, job, message) in [
         ("background", "sh worker background &", "Terminated background processes"),
-        ("supervisor", "kill -TERM $PPID; sh worker rest", "its supervisor was terminated"),
+        ("supervisor", "kill -TERM $PPID; sh worker rest", "the supervisor process was terminated"),
     ] {
         let mut holder = lock(&scratch, &agent, name, &["-child-exit-code", name, job]);
         assert_eq!(holder.wait(WAIT_TIMEOUT).unwrap().code(), Some(2), "{}", holder.log());

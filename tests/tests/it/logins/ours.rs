@@ -1,4 +1,5 @@
-//! Computes our decisions with the functions that a server calls after signature verification.
+//! Computes Proconsul's decisions with the functions that a server calls after signature
+//! verification.
 
 use auth::{Attributes, Binding, Jwt, Method, bind, check_binding_rule};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};

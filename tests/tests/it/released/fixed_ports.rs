@@ -87,8 +87,9 @@ impl PortLock {
     }
 }
 
-/// Points TCP checks at the agent's own port, so that they contact nothing else. A loopback host is
-/// kept: the agent does not listen there, and the check fails as it was recorded.
+/// Points a TCP check at the agent's HTTP port, so that it contacts no other process. A loopback
+/// host is preserved, so a check aimed at a loopback address on which the agent does not listen
+/// still fails, as it did when recorded.
 fn redirect_tcp_check(check: &mut Value, port: u16) {
     if let Some(address) = check["ChkType"].get_mut("TCP") {
         let host = address.as_str().and_then(|address| address.split(':').next());

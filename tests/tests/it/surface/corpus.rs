@@ -31,7 +31,7 @@ pub(super) fn run(binary: &Path, routes: &[String], expected: &Surface, surface:
         };
         let agent = Agent::start(&scratch, plan)?;
         let has_root = |roots: &Value| roots["Roots"][0]["Active"] == true;
-        agent.await_json("/v1/connect/ca/roots", WAIT_TIMEOUT, "a CA", has_root).map(|_| agent)
+        agent.await_json("/v1/connect/ca/roots", WAIT_TIMEOUT, "an active CA root exists", has_root).map(|_| agent)
     };
     let telemetry = r#"telemetry { prometheus_retention_time = "1h" }"#;
     let local = Cluster { agent: start("local", telemetry).unwrap(), peer: "east" };
@@ -48,7 +48,7 @@ pub(super) fn run(binary: &Path, routes: &[String], expected: &Surface, surface:
     }
     Script::new(&local.agent, expected).run("corpus.txt", surface);
 
-    // The first release has no ACLs and refuses to start with them.
+    // The first release does not support ACLs and fails to start if they are enabled.
     let acl = format!(r#"acl {{ enabled = true tokens {{ initial_management = "{TOKEN}" }} }}"#);
     if let Ok(mut agent) = start("guarded", &format!("{acl}\n{telemetry}")) {
         agent.token = Some(TOKEN.to_owned());
@@ -117,7 +117,8 @@ impl<'a> Script<'a> {
         let value = serde_json::from_str::<Value>(&output).unwrap_or_default();
         facts::fields("", &value, &mut found);
         if path.starts_with("/v1/agent/metrics") {
-            // These cover the last ten seconds only. Their names are checked in Prometheus' format.
+            // Counters and samples cover only the last ten seconds, so their names are checked in
+            // the Prometheus output instead.
             found
                 .retain(|fact| !fact.starts_with(".Counters[]") && !fact.starts_with(".Samples[]"));
             found.extend(metric_names(&output, &value["Gauges"]));

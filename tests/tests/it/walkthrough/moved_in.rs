@@ -67,7 +67,7 @@ fn assert_passes_after_restore(archive: &Archive) {
             "```text\n…\nbackend-service\nbackend-service-sidecar-proxy\nconsul\n…\n```",
         ),
     ] {
-        assert_eq!(page.matches(from).count(), 1, "{from:?} in the walkthrough");
+        assert_eq!(page.matches(from).count(), 1, "{from:?} should occur exactly once in the walkthrough");
         page = page.replace(from, to);
     }
     assert_page_passes(page);

@@ -8,9 +8,9 @@ use super::run_page;
 /// A step of the guide that must be denied once one of its rules is lowered to `read`.
 struct RequiredRule {
     cluster: &'static str,
-    /// Names the guide's file `NAME-policy.hcl`.
+    /// Policy name, as in the guide's file `NAME-policy.hcl`.
     policy: &'static str,
-    /// Selects the rule's line in that file.
+    /// Pattern that selects the rule's line in the policy file.
     line: &'static str,
     command: &'static str,
     arguments: &'static str,

@@ -80,7 +80,7 @@ fn sink(value: &Value) -> Result<LogFile, String> {
         }
     }
     if raw.path.is_empty() {
-        return Err("path is missing".to_owned());
+        return Err("path is required".to_owned());
     }
     // A unitless number would be read as nanoseconds and rotate the file on every line.
     if raw.age.is_some_and(|age| age < Duration::from_secs(1)) {
@@ -163,7 +163,7 @@ mod tests {
         let error_for = |sink: &str| {
             sinks(&format!("audit {{ enabled = true sink \"s\" {{ {sink} }} }}")).unwrap_err()
         };
-        assert_eq!(error_for(""), "audit.sink \"s\": path is missing");
+        assert_eq!(error_for(""), "audit.sink \"s\": path is required");
         assert!(error_for("path = \"/a\" type = \"syslog\"").ends_with("type must be \"file\""));
         assert!(error_for("path = \"/a\" mode = \"rw\"").contains("mode must be an octal number"));
         assert!(error_for("pth = \"/a\"").contains("did you mean Path?"));

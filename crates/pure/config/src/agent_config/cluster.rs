@@ -14,7 +14,7 @@ use crate::warning::Warning;
 /// Bind and advertise addresses of the cluster listeners (server RPC, LAN and WAN gossip).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterAddresses {
-    /// `bind_addr`.
+    /// `bind_addr`: the local address to bind for traffic between agents.
     pub bind: IpAddr,
     /// `advertise_addr`, falling back to `bind_addr` and then to a detected address. Never
     /// `0.0.0.0` or `::`.

@@ -6,7 +6,7 @@ use serde_json::{Map, Value};
 use crate::error::ConfigError;
 use crate::settings::Settings;
 
-/// `default_intention_policy`.
+/// The value of `default_intention_policy`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum IntentionPolicy {
     /// Allows connections that match no intention.

@@ -27,11 +27,11 @@ pub struct Limits {
     /// `limits.http_max_conns_per_client`, across HTTP and HTTPS; 200 by default. Values below 1
     /// mean unlimited.
     pub http_max_conns_per_client: usize,
-    /// `limits.request_limits`.
+    /// `limits.request_limits`: server-side rate limits.
     pub requests: RequestLimits,
 }
 
-/// `performance`.
+/// Timeouts from the `performance` section.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Performance {
     /// `rpc_hold_timeout`: maximum time a request waits for a leader; 7 s by default.

@@ -39,21 +39,21 @@ pub struct Listeners {
 /// `ports.*`; `None` means disabled (configured as `-1` or `0`).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Ports {
-    /// 8600 by default.
+    /// DNS port; 8600 by default.
     pub dns: Option<u16>,
-    /// 8500 by default.
+    /// HTTP API port; 8500 by default.
     pub http: Option<u16>,
-    /// Disabled by default.
+    /// HTTPS API port; disabled by default.
     pub https: Option<u16>,
-    /// Disabled by default; 8502 in dev mode.
+    /// Plaintext gRPC port; disabled by default, 8502 in dev mode.
     pub grpc: Option<u16>,
-    /// 8503 by default on servers, where peers dial it; disabled on clients.
+    /// gRPC TLS port, which peers dial; 8503 by default on servers, disabled on clients.
     pub grpc_tls: Option<u16>,
-    /// 8300 by default; cannot be disabled.
+    /// Server RPC port; 8300 by default. It cannot be disabled.
     pub server: u16,
-    /// 8301 by default; cannot be disabled.
+    /// LAN gossip port; 8301 by default. It cannot be disabled.
     pub serf_lan: u16,
-    /// 8302 by default.
+    /// WAN gossip port; 8302 by default.
     pub serf_wan: Option<u16>,
     /// `sidecar_min_port` to `sidecar_max_port`, 21000 to 21255 by default: the ports assigned to
     /// sidecars that are registered without one.

@@ -9,7 +9,7 @@ use crate::settings::Settings;
 /// Prometheus query endpoints; the default allowlist for the `prometheus` provider.
 const PROMETHEUS_PATHS: [&str; 2] = ["/api/v1/query", "/api/v1/query_range"];
 
-/// `ui_config.metrics_proxy`.
+/// Settings from `ui_config.metrics_proxy`.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct MetricsProxy {
     /// `base_url`: prefix of every proxied URL; `None` disables the proxy. May contain a password.

@@ -14,7 +14,7 @@ pub enum RequestLimitMode {
     Enforcing = 2,
 }
 
-/// `limits.request_limits`.
+/// Rate limits from `limits.request_limits`.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct RequestLimits {
     /// `mode`; `disabled` by default.

@@ -101,14 +101,14 @@ fn normalizes_and_validates_ui_content_path() {
         build(&["-dev"], &hcl).unwrap_err().to_string()
     };
     assert!(error_for("/a b/").starts_with("ui-content-path can only contain alphanumeric"));
-    assert!(error_for("/v1/ui").contains("would hide the HTTP API"));
+    assert!(error_for("/v1/ui").contains("conflicts with the HTTP API"));
 }
 
 #[test]
 fn dev_mode_uses_data_dir_only_for_agent_state() {
     let (config, warnings) = build(&["-dev", "-data-dir", "/d"], "").unwrap();
     assert_eq!((config.data_dir.as_deref(), config.state_dir()), (Some(Path::new("/d")), None));
-    assert!(warnings[0].starts_with("data_dir keeps only this agent's services"));
+    assert!(warnings[0].starts_with("in dev mode, data_dir stores only this agent's services"));
 }
 
 #[test]
@@ -255,7 +255,7 @@ fn definitions_are_kept_in_source_order() {
     assert_eq!(config.definitions.checks[0].object["ttl"], "1s");
     assert_eq!(config.definitions.checks[0].origin.to_string(), "a.hcl line 1");
     assert_eq!(config.definitions.config_entries[0].object["kind"], "proxy-defaults");
-    assert!(!format!("{config:?}").contains("\"secret\""), "no token in Debug");
+    assert!(!format!("{config:?}").contains("\"secret\""), "Debug output must not contain the token");
 }
 
 #[test]
@@ -272,7 +272,7 @@ fn bootstrap_expect_one_is_bootstrap_mode() {
 fn warns_about_risky_settings() {
     let warnings = |hcl: &str| build(&["-data-dir", "/d"], hcl).unwrap().1;
     assert!(warnings("server = true bootstrap_expect = 3")[0].starts_with(
-        "bootstrap_expect = 3: this server does not wait for the others and is a cluster"
+        "bootstrap_expect = 3 is ignored: this version does not support multi-server clusters"
     ));
     let open = |hcl: &str| {
         let warnings = warnings(&format!("server = true {hcl}"));
@@ -307,10 +307,11 @@ fn warns_once_per_key_without_effect() {
     assert_eq!(
         warnings,
         [
-            "\"connect.ca_config.csr_max_concurrent\" (a.hcl line 4) has no effect in this \
-             version, which lacks: a concurrency limit for certificate signing",
+            "\"connect.ca_config.csr_max_concurrent\" (a.hcl line 4) has no effect: this \
+             version does not support a concurrency limit for certificate signing",
             "\"reporting.license.enabled\" is a Consul Enterprise configuration and will have no effect",
-            "\"retry_join\" (a.hcl line 1) has no effect in this version, which lacks: membership",
+            "\"retry_join\" (a.hcl line 1) has no effect: this version does not support \
+             membership",
             "\"segment\" is a Consul Enterprise configuration and will have no effect",
         ]
     );

@@ -283,8 +283,8 @@ fn cipher_suites(
         return Ok(Vec::new());
     };
     if min_version == TlsVersion::V1_3 {
-        // Suites in `tls.defaults` may be intended for other sections, unless it also requires TLS
-        // 1.3.
+        // Cipher suites inherited from `tls.defaults` may be intended for other sections, so they
+        // conflict only if `tls.defaults` itself requires TLS 1.3.
         let contradicts = key == names.tls_cipher_suites.own
             || effective_key(settings, names.tls_min_version) == names.tls_min_version.default;
         return if contradicts {

@@ -7,7 +7,7 @@ use crate::settings::Settings;
 
 const CONTENT_PATH: &str = "ui_config.content_path";
 
-/// `ui_config`.
+/// Web UI settings from `ui_config`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UiConfig {
     pub enabled: bool,

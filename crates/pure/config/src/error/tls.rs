@@ -3,7 +3,7 @@
 /// An invalid setting in the `tls` sections.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TlsSettingError {
-    /// `tls.grpc.verify_outgoing`.
+    /// `verify_outgoing` is set in `tls.grpc`.
     #[error("verify_outgoing is not valid in the tls.grpc stanza")]
     OutgoingGrpc,
     /// `verify_server_hostname` in `tls.https` or `tls.grpc`.
@@ -19,7 +19,7 @@ pub enum TlsSettingError {
         "{key}: invalid TLS version: no matching TLS version found for {text}, please specify one of [TLS_AUTO, TLSv1_2, TLSv1_3]"
     )]
     Version { key: &'static str, text: String },
-    /// TLS 1.0 or 1.1.
+    /// The minimum version is TLS 1.0 or 1.1, which are not supported.
     #[error(
         "{key}: {text} is not supported: the minimum version is TLSv1_2; use TLSv1_2 or TLSv1_3"
     )]
@@ -50,17 +50,17 @@ pub enum TlsSettingError {
         /// Name of the missing setting.
         missing: &'static str,
     },
-    /// `verify_incoming` without CA.
+    /// `verify_incoming` is set, but no CA is configured.
     #[error(
         "VerifyIncoming set but no CA certificates were provided: set {section}.ca_file, or verify_incoming = false in {section}"
     )]
     IncomingWithoutCa { section: &'static str },
-    /// `verify_incoming` without certificate.
+    /// `verify_incoming` is set, but no certificate is configured.
     #[error(
         "VerifyIncoming requires a Cert and Key pair in the configuration file: set {section}.cert_file and {section}.key_file, or verify_incoming = false in {section}"
     )]
     IncomingWithoutCertificate { section: &'static str },
-    /// `verify_outgoing` without CA.
+    /// `verify_outgoing` is set, but no CA is configured.
     #[error(
         "VerifyOutgoing set but no CA certificates were provided: set {section}.ca_file, or verify_outgoing = false in {section}"
     )]

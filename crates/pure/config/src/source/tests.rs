@@ -38,7 +38,7 @@ fn json_and_hcl_are_equivalent() {
     let hcl = r#"ports { http = 1 } services { name = "a" check { ttl = "1s" } }"#;
     let from_json = Source::parse("t.json", json, Format::Json).unwrap();
     assert_eq!(values(&from_json), values(&parse(hcl)));
-    assert_eq!(values(&parse(json)), values(&from_json), "a text that begins with a brace is JSON");
+    assert_eq!(values(&parse(json)), values(&from_json), "input that starts with a brace should be parsed as JSON");
 }
 
 #[test]
@@ -92,7 +92,7 @@ fn syntax_errors_report_position() {
     assert!(error("server = true", Format::Json).starts_with("failed to parse t.x: At 1:1: "));
     assert_eq!(
         error("[1]", Format::Json),
-        "failed to parse t.x: At 1:1: the file must hold an object, not a list"
+        "failed to parse t.x: At 1:1: expected an object at the top level, found a list"
     );
 }
 

@@ -113,8 +113,8 @@ fn usage_error(function: &str) -> TemplateError {
         ));
     }
     TemplateError::new(match closest(function, FUNCTIONS.iter().map(|(name, _)| *name)) {
-        Some(suggestion) => format!("there is no function {function}; did you mean {suggestion}?"),
-        None => format!("there is no function {function}"),
+        Some(suggestion) => format!("unknown function {function}; did you mean {suggestion}?"),
+        None => format!("unknown function {function}"),
     })
 }
 
@@ -179,7 +179,8 @@ fn compare(left: &Interface, right: &Interface, criterion: &str) -> Ordering {
         "private" => by(&|iface| (!iface.network().is_special()).into()),
         "size" => family.then(by(&|iface| iface.prefix.into())),
         "type" => family,
-        // Interface addresses have no port.
+        // The remaining criterion is `port`; interface addresses have no port, so they compare
+        // equal.
         _ => Ordering::Equal,
     }
 }
@@ -299,7 +300,7 @@ fn apply_offset(list: &[Interface], offset: &Value) -> Result<Vec<Interface>, Te
     let count = usize::try_from(offset.unsigned_abs()).unwrap_or(usize::MAX);
     let from = if offset < 0 { list.len().checked_sub(count) } else { Some(count) };
     let rest = from.and_then(|from| list.get(from..));
-    let too_few = || TemplateError::new(format!("there are only {} interfaces", list.len()));
+    let too_few = || TemplateError::new(format!("offset is out of range for a list of {} interfaces", list.len()));
     rest.map(<[Interface]>::to_vec).ok_or_else(too_few)
 }
 

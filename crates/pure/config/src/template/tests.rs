@@ -89,8 +89,8 @@ fn filters_sorts_and_joins_interfaces() {
 #[test]
 fn reports_template_errors() {
     for (template, expected) in [
-        ("{{ GetPrivteIP }}", "there is no function GetPrivteIP; did you mean GetPrivateIP?"),
-        ("{{ range }}", "there is no function range"),
+        ("{{ GetPrivteIP }}", "unknown function GetPrivteIP; did you mean GetPrivateIP?"),
+        ("{{ range }}", "unknown function range"),
         ("{{ GetPrivateIP", "unclosed \"{{\""),
         ("{{ GetInterfaceIP \"eth0 }}", "unterminated quoted string"),
         (

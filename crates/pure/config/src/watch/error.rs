@@ -17,7 +17,7 @@ pub enum WatchError {
     #[error("Must specify a single {0} to watch")]
     Missing(&'static str),
     /// A `checks` watch sets both `service` and `state`.
-    #[error("Cannot specify service and state; leave one of them out")]
+    #[error("Cannot specify service and state; set only one of them")]
     ServiceAndState,
     /// Parameters that the watch type does not support.
     #[error("Invalid parameters: [{}]; type {kind} takes {}", given.join(" "), allowed.join(", "))]
@@ -42,7 +42,7 @@ pub enum WatchError {
         "Must define a watch handler: set args to a program and its arguments, or handler_type to http"
     )]
     NoHandler,
-    #[error("Only one watch handler allowed: keep args, handler or handler_type = \"http\"")]
+    #[error("Only one watch handler allowed: set only one of args, handler and handler_type = \"http\"")]
     MultipleHandlers,
     /// `handler_type` is `http`, but `http_handler_config` is missing.
     #[error("Handler type 'http' requires 'http_handler_config' to be set")]

@@ -1,5 +1,5 @@
-//! Fields that the HTTP API omits when they are zero, but that Consul's watch handlers always get,
-//! because Consul prints the structs of its Go client.
+//! Fills in fields that the HTTP API omits when they are zero. Consul's watch handlers always
+//! receive them, because Consul serializes the structs of its Go client.
 
 use serde_json::{Map, Value, json};
 

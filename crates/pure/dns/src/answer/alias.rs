@@ -80,7 +80,8 @@ impl Answerer<'_> {
     }
 }
 
-/// Keeps at most `max` address records, and all CNAMEs, which lead to them.
+/// Keeps at most `max` address records. All CNAMEs are kept, because clients need them to reach the
+/// addresses.
 pub(super) fn limit_addresses(records: &mut Vec<Record>, max: usize) {
     let mut count = 0;
     records.retain(|record| {

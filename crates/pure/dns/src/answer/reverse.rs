@@ -23,7 +23,7 @@ impl Answerer<'_> {
             }
         };
         let mut draft = Draft::new(Rcode::NoError);
-        // Returned for any record type, as in Consul.
+        // The PTR record is returned regardless of the requested record type, as in Consul.
         draft.answers.push(self.record(name, 0, Data::Pointer(pointer)));
         if kind == RecordType::Soa {
             draft.authorities.extend(self.soa(domain));

@@ -200,7 +200,8 @@ fn with_named_port(mut instance: CheckServiceNode, name: &str) -> Option<CheckSe
     if !named.default {
         let service = Arc::make_mut(&mut instance.service);
         service.port = named.port;
-        // The port of a tagged address translates the default port only.
+        // A tagged address's port applies only to the default port, so override it for any other
+        // named port.
         for address in service.tagged_addresses.values_mut() {
             address.port = named.port;
         }
@@ -220,7 +221,8 @@ fn weight(instance: &CheckServiceNode) -> u16 {
     match instance.status() {
         CheckStatus::Passing => weights.passing,
         CheckStatus::Warning => weights.warning,
-        // Critical instances are filtered out earlier, so this is an unrecognized status.
+        // Critical instances are normally filtered out earlier, so this is reached mainly for an
+        // unrecognized status.
         CheckStatus::Critical | CheckStatus::Maintenance => 1,
     }
 }

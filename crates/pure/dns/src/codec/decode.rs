@@ -14,7 +14,7 @@ use crate::{Data, Edns, Rcode, Record, RecordType, Request, Subnet};
 const RESPONSE: u8 = 0x80;
 const OPCODE: u8 = 0x78;
 
-/// Handling of a packet that is not a valid query.
+/// Action to take for a packet that is not a valid query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rejected {
     /// Drop the packet. It is too short or is itself a response, and replying could cause a loop

@@ -73,7 +73,7 @@ impl<'n> Writer<'n> {
         let offset = self.bytes.len();
         self.u16(0);
         write(self);
-        // On overflow the whole message is too long and is discarded anyway.
+        // If the length overflows, the whole message is too long and is discarded anyway.
         let written = u16::try_from(self.bytes.len() - offset - 2).unwrap_or(u16::MAX);
         if let Some(length) = self.bytes.get_mut(offset..offset + 2) {
             length.copy_from_slice(&written.to_be_bytes());
@@ -100,7 +100,7 @@ impl<'n> Writer<'n> {
                     self.bytes(head);
                     return self.pointer(offset);
                 }
-                // Its shorter suffixes are already recorded.
+                // The shorter suffixes of a recorded suffix are already recorded too.
                 Some(_) => break,
                 None => self.record_suffix(suffix, start + wire.len()),
             }
@@ -115,7 +115,7 @@ impl<'n> Writer<'n> {
         early.or_else(|| self.overflow_offsets.get(suffix).copied())
     }
 
-    /// Records the position of the suffix `suffix`, which ends at offset `end_offset`.
+    /// Records the offset of `suffix`, which ends at `end_offset`, for use in compression pointers.
     fn record_suffix(&mut self, suffix: &'n [u8], end_offset: usize) {
         let offset =
             u16::try_from(end_offset - suffix.len()).ok().filter(|offset| *offset <= MAX_POINTER);

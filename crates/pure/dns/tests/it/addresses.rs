@@ -118,11 +118,11 @@ fn handles_cname_loops_and_invalid_targets() {
     assert_eq!(fixture.query("Web.service.consul", A).values(), ["10.0.0.1"]);
     let srv = fixture.query("web.service.consul", Srv);
     assert_eq!(srv.values(), ["1 1 8080 n1.node.dc1.consul."]);
-    // A cycle.
+    // Two services that are CNAMEs of each other.
     fixture.register(&Instance::new("n1", "10.0.0.1", "a", "b.service.consul"));
     fixture.register(&Instance::new("n1", "10.0.0.1", "b", "a.service.consul"));
     assert!(fixture.query("a.service.consul", A).answers().len() <= 4);
-    // An invalid name.
+    // An address that is not a valid host name yields no records.
     fixture.register(&Instance::new("n1", "10.0.0.1", "bad", "not a..name"));
     let reply = fixture.query("bad.service.consul", A);
     assert_eq!((reply.status().as_str(), reply.answers().len()), ("NOERROR", 0));

@@ -221,13 +221,13 @@ fn virtual_lookup_returns_virtual_ip() {
     assert_eq!(
         fixture.query("web.virtual.consul", A).answers(),
         ["web.virtual.consul. 9 IN A 240.0.0.1"],
-        "regardless of health"
+        "the virtual IP is returned regardless of health"
     );
     for name in ["web.virtual.east.consul", "web.virtual.east.peer.consul"] {
         assert_eq!(fixture.query(name, A).values(), ["240.0.0.2"], "{name}");
     }
     let other = fixture.query("web.virtual.consul", Aaaa);
-    assert_eq!(other.answers(), ["web.virtual.consul. 9 IN A 240.0.0.1"], "any type");
+    assert_eq!(other.answers(), ["web.virtual.consul. 9 IN A 240.0.0.1"], "the A record is returned for any query type");
     assert_eq!(
         fixture.query("WEB.Virtual.CONSUL", A).answers()[0].split(' ').next(),
         Some("web.virtual.CONSUL.")
@@ -270,7 +270,7 @@ fn reverse_lookup_returns_ptr() {
     assert_eq!(
         fixture.query("1.0.0.10.in-addr.arpa", A).values(),
         ["n1.node.dc1.consul."],
-        "any type"
+        "the PTR record is returned for any query type"
     );
     let soa = fixture.query("1.0.0.10.in-addr.arpa", Soa);
     assert_eq!((soa.answers().len(), soa.authorities()), (1, vec![SOA.into()]));

@@ -13,7 +13,7 @@ use hickory_proto::{
 pub(crate) enum Edns {
     None,
     Size(u16),
-    /// EDNS version 1, which is unsupported.
+    /// EDNS version 1, which the server does not support.
     Unknown,
     /// A Client Subnet option: /24 for IPv4, /56 for IPv6.
     Subnet(IpAddr),

@@ -56,7 +56,7 @@ fn seed_determines_record_order() {
     for seed in 0..64 {
         fixture.seed = seed;
         let order = fixture.query("web.service.consul", A).answers();
-        assert_eq!(order, fixture.query("web.service.consul", A).answers(), "the same seed");
+        assert_eq!(order, fixture.query("web.service.consul", A).answers(), "the same seed must give the same order");
         first.insert(order[0].clone());
         orders.insert(order);
     }

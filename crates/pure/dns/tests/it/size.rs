@@ -59,11 +59,11 @@ fn limited_answer_is_measured_uncompressed() {
     fixture.config.udp_answer_limit = 8;
     let reply = udp(&fixture, Srv, Edns::None);
     let returned = reply.answers().len();
-    assert_eq!(reply.additionals().len(), returned, "each with its address");
+    assert_eq!(reply.additionals().len(), returned, "each SRV record has its glue record");
     assert!((4..8).contains(&returned), "{returned}");
     fixture.config.disable_compression = true;
     let plain = udp(&fixture, Srv, Edns::None);
-    assert_eq!(plain.answers().len(), returned, "forwarded without compression, it still fits");
+    assert_eq!(plain.answers().len(), returned, "the same number of answers fits without compression");
     assert!(plain.size > reply.size && plain.size <= 512);
 }
 
@@ -142,7 +142,7 @@ fn tcp_response_holds_500_srv_records() {
     }
     let reply = fixture.query_with("api.service.consul", Srv, Edns::None, Transport::Tcp);
     assert_eq!((reply.answers().len(), reply.flags().as_str()), (500, "qr aa rd"));
-    assert_eq!(reply.additionals().len(), 500, "each with its address");
+    assert_eq!(reply.additionals().len(), 500, "each SRV record has its glue record");
     // TC is set when answers are dropped.
     let truncated =
         with_instances(5_000, 0).query_with("web.service.consul", Srv, Edns::None, Transport::Tcp);

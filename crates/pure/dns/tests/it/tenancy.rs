@@ -112,7 +112,7 @@ fn unknown_partition_or_namespace_is_nxdomain() {
     assert_nxdomain(&fixture, "n1.node.absent.ap.consul");
     assert_nxdomain(&fixture, "n1.node.absent.ap.dc1.dc.consul");
     assert_nxdomain(&fixture, "web.virtual.absent.ap.east.peer.consul");
-    // An existing tenancy without the service.
+    // The tenancy exists, but the service is not registered in it.
     assert_nxdomain(&fixture, "absent.service.dev.ns.team.ap.consul");
 }
 

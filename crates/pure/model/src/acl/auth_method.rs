@@ -123,7 +123,7 @@ impl AuthMethod {
         // Writing back a redacted read would overwrite the secrets with the placeholder.
         if let Some(setting) = redacted_setting(&self.config.0) {
             return invalid(&format!(
-                "{setting} is {REDACTED:?}, the placeholder for a redacted secret; write the secret itself"
+                "{setting} is {REDACTED:?}, the placeholder for a redacted secret; provide the actual secret"
             ));
         }
         match &*self.token_locality {
@@ -165,7 +165,7 @@ mod tests {
         assert_eq!((shown("OIDCClientSecret"), shown("serviceaccountjwt")), (REDACTED, REDACTED));
         assert_eq!(shown("Host"), "hunter2");
         let error = redacted.validate().unwrap_err().to_string();
-        assert!(error.contains("write the secret itself"), "{error}");
+        assert!(error.contains("provide the actual secret"), "{error}");
     }
 
     /// acl/A-35

@@ -30,7 +30,7 @@ use crate::{Caller, Str, Tenancy};
 /// An ACL resource type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Resource {
-    /// Policies, roles, tokens and auth methods, and therefore also snapshots.
+    /// ACL policies, roles, tokens and auth methods. Also governs snapshots, which contain them.
     Acl,
     /// Agent endpoints, by node name.
     Agent,
@@ -103,8 +103,8 @@ pub enum Required {
     All(Vec<Self>),
     /// At least one of these.
     Any(Vec<Self>),
-    /// The inner requirement, but a denial does not name the missing permission, which could reveal
-    /// what exists.
+    /// Wraps a requirement so that a denial does not name the missing permission, which could
+    /// reveal that a resource exists.
     Concealed(Box<Self>),
     /// The caller must be an agent or server of this cluster.
     AgentOnly,
@@ -159,7 +159,7 @@ impl Required {
             Self::Permission(permission) if allows(permission) => Ok(()),
             Self::Permission(permission) => Err(MissingPermission::Permission(permission.clone())),
             Self::All(parts) => parts.iter().try_for_each(|part| part.check(caller, allows)),
-            // A denial names the last alternative.
+            // If every alternative fails, the last one's missing permission is reported.
             Self::Any(parts) => {
                 let mut denial = MissingPermission::Unnamed;
                 for part in parts {

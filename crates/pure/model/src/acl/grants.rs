@@ -55,7 +55,8 @@ pub struct Grants {
 }
 
 impl Grants {
-    /// Validates everything except the links, and merges duplicates.
+    /// Validates everything except the policy links, and merges duplicate identities and templated
+    /// policies.
     pub fn normalised(mut self, owner: GrantOwner) -> Result<Self, InvalidObject> {
         self.service_identities.iter().try_for_each(|identity| identity.validate(owner))?;
         self.node_identities.iter().try_for_each(|identity| identity.validate(owner))?;

@@ -25,7 +25,6 @@ object! {
         /// Datacenters in which the policy applies. Empty means all.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         pub datacenters: Vec<Str>,
-        /// Content hash.
         #[serde(default)]
         pub hash: ContentHash,
     }
@@ -59,8 +58,8 @@ impl Policy {
         Ok(if is_global { rules.everywhere() } else { rules })
     }
 
-    /// Returns a key that two hashed policies share only if [`Self::load_rules`] gives the same
-    /// result.
+    /// Returns a cache key for the parsed rules. Two policies have the same key only if
+    /// [`Self::load_rules`] returns the same result for both.
     pub fn cache_key(&self) -> Str {
         let hash = self.hash.to_hex();
         let unhashed_rules = if hash.is_empty() { &*self.rules } else { "" };
@@ -105,5 +104,5 @@ pub(super) fn datacenter_warning<'n>(names: impl IntoIterator<Item = &'n Str>) -
     let name = names.into_iter().find(|name| name.contains(|c: char| c.is_ascii_uppercase()))?;
     let name = sanitize_name(name);
     let name = name.escape_default();
-    Some(format!("nothing is granted in the datacenter \"{name}\"; write its name in lower case"))
+    Some(format!("datacenter \"{name}\" never matches, so nothing is granted there; use a lowercase name"))
 }

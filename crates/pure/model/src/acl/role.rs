@@ -17,7 +17,6 @@ object! {
         pub description: Str,
         #[serde(flatten)]
         pub grants: Grants,
-        /// Content hash.
         #[serde(default)]
         pub hash: ContentHash,
     }

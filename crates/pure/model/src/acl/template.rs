@@ -128,7 +128,7 @@ impl Template {
     fn check(&self, variables: Option<&TemplateVariables>) -> Result<(), String> {
         let Some(variable_kind) = self.named else { return Ok(()) };
         let Some(TemplateVariables { name }) = variables else {
-            return Err("it needs the variable \"name\"".to_owned());
+            return Err("the variable \"name\" is required".to_owned());
         };
         let kind = match variable_kind {
             VariableKind::Service => "service",
@@ -264,7 +264,7 @@ mod tests {
             TemplatedPolicy::new(name, variable).validate().unwrap_err().to_string()
         };
         assert!(error("builtin/nope", None).contains("no such ACL templated policy"));
-        assert!(error(SERVICE, None).contains("needs the variable"));
+        assert!(error(SERVICE, None).contains("the variable \"name\" is required"));
         assert!(error(SERVICE, Some("")).contains("service identity \"\" has an invalid name"));
         assert!(error(NODE, Some("N1")).contains("node identity \"N1\""));
         let escape = "x\" { policy = \"write\" } acl = \"write";

@@ -18,7 +18,8 @@ pub const MIN_TOKEN_TTL: GoDuration = GoDuration::from_secs(60);
 /// Maximum length of a token's name, in characters.
 pub const MAX_TOKEN_NAME: usize = 256;
 
-/// An ACL token. Not serializable as JSON: the caller must decide whether to expose the secret.
+/// An ACL token. Serializing it as JSON fails, so that callers must explicitly expose or redact the
+/// secret.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Token {
     /// Public UUID, used for administration and in logs.
@@ -45,7 +46,6 @@ pub struct Token {
     pub expiration_time: Option<Timestamp>,
     #[serde(default)]
     pub create_time: Timestamp,
-    /// Content hash.
     #[serde(default)]
     pub hash: ContentHash,
     #[serde(default = "default_name")]

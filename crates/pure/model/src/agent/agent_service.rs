@@ -146,7 +146,7 @@ mod tests {
         AgentService::new(&ServiceDefinition::decode(&body).unwrap().instance(), &"dc1".into())
     }
 
-    /// The registration behind the responses recorded from Consul 1.22.
+    /// Returns the registration from which the Consul 1.22 responses were recorded.
     fn backend() -> Value {
         json!({
             "Name": "backend-service", "ID": "backend-1", "Port": 9001, "Address": "127.0.0.1",

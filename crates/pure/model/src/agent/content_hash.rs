@@ -90,7 +90,7 @@ fn proxy(proxy: &AgentProxy) -> u64 {
         .hash
 }
 
-/// Default settings hash as `nil`.
+/// Hashes transparent proxy settings. The default value hashes as `nil`.
 fn transparent_proxy(settings: &TransparentProxy) -> u64 {
     if *settings == TransparentProxy::default() {
         return nil();

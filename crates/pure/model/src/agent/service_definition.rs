@@ -20,7 +20,7 @@ pub struct ServiceDefinition {
     pub id: Str,
     pub name: Str,
     pub tags: Vec<Str>,
-    /// Set if `Tags` was explicitly `[]`.
+    /// `true` if `Tags` was given as `[]` rather than omitted.
     pub has_empty_tags: bool,
     /// IP address or host name; empty means the node's.
     pub address: Str,

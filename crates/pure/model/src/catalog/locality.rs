@@ -18,7 +18,7 @@ pub struct Locality {
 }
 
 impl Locality {
-    /// Reads `Locality` in any spelling that Consul accepts.
+    /// Decodes a `Locality` object, accepting the same key spellings as Consul.
     pub fn read(fields: &mut Fields<'_, '_>) -> Self {
         Self { region: fields.text("Region"), zone: fields.text("Zone") }
     }

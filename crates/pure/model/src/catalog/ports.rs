@@ -36,7 +36,7 @@ pub enum PortsError {
     #[error("one of the Ports must be marked as Default")]
     NoDefault,
     /// `Port` is set too, and contradicts the list.
-    #[error("Port {port} differs from the default of Ports, {default}; omit Port")]
+    #[error("Port {port} differs from the default port in Ports ({default}); omit Port")]
     PortMismatch {
         /// The value of `Port`.
         port: u16,

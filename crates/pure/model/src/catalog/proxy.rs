@@ -117,7 +117,7 @@ pub struct Upstream {
     /// Defaults to the partition of the calling service.
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub destination_partition: Str,
-    /// The peer that it is imported from.
+    /// The peer from which the upstream service is imported.
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub destination_peer: Str,
     #[serde(default)]

@@ -55,10 +55,10 @@ impl ServiceAddress {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Weights {
-    /// Weight while passing.
+    /// Weight while the instance's health is `passing`.
     #[serde(default)]
     pub passing: u16,
-    /// Weight while warning.
+    /// Weight while the instance's health is `warning`.
     #[serde(default)]
     pub warning: u16,
 }

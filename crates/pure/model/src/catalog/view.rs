@@ -133,7 +133,7 @@ impl CheckServiceNode {
             + string_bytes([&service.address, &service.socket_path])
             + map_bytes(&service.meta)
             + service.ports.iter().map(|entry| entry.name.len() + 32).sum::<usize>()
-            // Checks repeat the tags.
+            // Tags count twice, because the instance's checks also store them.
             + 2 * string_bytes(&service.tags)
             + tagged_addresses.map(|(key, location)| key.len() + location.address.len() + 64).sum::<usize>()
             + locality(service.locality.as_ref())

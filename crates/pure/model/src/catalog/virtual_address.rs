@@ -1,4 +1,4 @@
-//! Virtual IPs. Each mesh service has its own, so that a transparent proxy can identify a
+//! Virtual IPs. Each mesh service is assigned one, so that a transparent proxy can identify a
 //! connection's destination.
 
 use std::net::Ipv4Addr;

@@ -92,7 +92,8 @@ impl ApiGateway {
         })
     }
 
-    /// Listeners on the same port are merged, so they must have the same hostname and protocol.
+    /// Returns an error message if listeners on the same port differ in hostname or protocol, which
+    /// prevents merging them.
     fn port_problem(&self) -> Option<String> {
         let mut ports: BTreeMap<i64, &ApiGatewayListener> = BTreeMap::new();
         self.listeners.iter().find_map(|listener| {

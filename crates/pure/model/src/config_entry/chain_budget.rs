@@ -1,16 +1,18 @@
-//! Bounds the work of compiling many discovery chains for one write, during which other writes
-//! wait. The numbers decide which writes are rejected, so changing them needs an apply version.
+//! Limits the work of compiling discovery chains to validate one write, since other writes are
+//! blocked meanwhile. The limits determine which writes are rejected, so changing them requires a
+//! new apply version.
 
 use std::cell::Cell;
 
 use super::validation::{InvalidEntry, reject};
 
-/// Chain size that is not charged, so that any number of ordinary chains may lead to a service.
-/// Size is the number of services, failover targets, redirects and nested splits.
+/// Size up to which a chain does not count against the budget, so that any number of ordinary
+/// chains may reference a service. A chain's size is its number of services, failover targets,
+/// redirects and nested splits.
 const FREE_SIZE: usize = 200;
 
-/// Maximum total size in excess of `FREE_SIZE`. A write may compile one chain of the maximum size
-/// several times.
+/// Maximum sum, over all compiled chains, of the size in excess of `FREE_SIZE`. Large enough for a
+/// write to compile a maximum-size chain several times.
 const MAX_EXCESS: usize = 60_000;
 
 /// Tracks the cost of the large chains compiled so far.
@@ -24,7 +26,7 @@ impl ChainBudget {
             return Ok(());
         }
         reject(format!(
-            "this change affects too many large discovery chains: beyond {FREE_SIZE} each, they have more than {MAX_EXCESS} services, failover targets, redirects and nested splits together; first simplify or delete the routers, splitters and resolvers that lead here"
+            "this change affects too many large discovery chains: their combined size exceeds {MAX_EXCESS} services, failover targets, redirects and nested splits (excluding the first {FREE_SIZE} per chain); simplify or delete the routers, splitters and resolvers that reference this service first"
         ))
     }
 

@@ -14,8 +14,9 @@ pub trait Entries {
     /// Returns all entries of a kind across partitions and namespaces, in a deterministic order.
     fn entries(&self, kind: &str) -> Vec<&ConfigEntry>;
 
-    /// Maximum number of failover targets and redirects that one discovery chain may follow. Each
-    /// subset that a route or split leads to repeats those of its resolver.
+    /// Returns the maximum number of failover targets and redirects that one discovery chain may
+    /// follow. A resolver's targets are counted again for each of its subsets that a route or split
+    /// references.
     fn max_chain_detours(&self) -> usize {
         10_000
     }

@@ -39,7 +39,7 @@ impl ExportedServices {
             }
             let hint = match suggestion_suffix(peer, peers.iter().copied()) {
                 suggestion if suggestion.is_empty() && validate_name(peer).is_err() => {
-                    "; names of peerings have lower-case letters, digits and - only".to_owned()
+                    "; peering names may contain only lowercase letters, digits and dashes".to_owned()
                 }
                 hint => hint,
             };
@@ -92,7 +92,7 @@ mod tests {
                 "the service consul is never exported",
                 "no service \"mail\" is registered",
                 "there is no peering \"cluster-2\"; did you mean cluster-02?",
-                "there is no peering \"East\"; names of peerings have lower-case letters, digits and - only",
+                "there is no peering \"East\"; peering names may contain only lowercase letters, digits and dashes",
             ]
         );
         let many: Vec<_> = (0..50)

@@ -62,13 +62,13 @@ impl ConfigEntry {
             Self::ServiceDefaults(_) => (&[COMMON_PROXY_PATHS, SERVICE_DEFAULTS_PATHS], PROXY),
             Self::ServiceResolver(_) => (
                 &[RESOLVER_PATHS],
-                "the built-in proxy calls the instances of its upstream directly; to fail over or \
-                 select by tag, use a prepared query as the upstream",
+                "the built-in proxy connects directly to upstream instances; for failover or \
+                 tag filtering, use a prepared query as the upstream",
             ),
             Self::Mesh(_) => (
                 &[MESH_PATHS],
-                "this version runs neither mesh gateways nor Envoy, and servers dial their peers \
-                 directly",
+                "this version does not support mesh gateways or Envoy, and servers dial their \
+                 peers directly",
             ),
             _ => return None,
         };

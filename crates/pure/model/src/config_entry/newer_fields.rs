@@ -8,10 +8,11 @@ use std::borrow::Cow;
 use serde_json::Value;
 use syntax::decoder::{Problem, is_spelling_of, is_zero_value};
 
-/// Unsupported entry kinds of that client.
+/// Entry kinds that the Go client defines but that are not supported.
 pub(super) const NEWER_KINDS: [&str; 1] = ["rate-limit"];
 
-/// Kind, paths of the enclosing objects (lists are transparent), and field names.
+/// The unsupported fields, as the entry kind, the dotted paths of the enclosing objects, and the
+/// field names. A path through a list applies to each of its elements.
 const NEWER_FIELDS: &[(&str, &[&str], &[&str])] = &[
     ("api-gateway", &[""], &["TLS", "Defaults", "ExtAuthz"]),
     ("api-gateway", &["Listeners"], &["MaxRequestHeadersKB"]),
@@ -44,8 +45,8 @@ const NEWER_FIELDS: &[(&str, &[&str], &[&str])] = &[
 const OUTLIER_DETECTION: &[&str] =
     &["Consecutive5xx", "ConsecutiveGatewayFailure", "EnforcingConsecutiveGatewayFailure"];
 
-/// Fields whose zero value means "not set". The others are pointers in Go, where `0` and
-/// `{"Enabled": false}` are settings.
+/// Fields whose zero value means "not set". The remaining fields are pointers in Go, so `0` and
+/// `{"Enabled": false}` count as explicitly set.
 const UNSET_WHEN_ZERO: [&str; 3] = ["TLS", "ExtProc", "Invert"];
 
 /// Strips the unsupported fields from `entry`, reporting a problem for each one that is set.

@@ -89,7 +89,7 @@ pub(super) fn time(
     let (path, value) = fields.take(name)?;
     let time = value.as_str().and_then(|text| syntax::gotime::parse_rfc3339(text).ok());
     if time.is_none() {
-        problems.push(Problem::kind(&path, "a time in RFC 3339", value));
+        problems.push(Problem::kind(&path, "an RFC 3339 timestamp", value));
     }
     time.map(Timestamp)
 }

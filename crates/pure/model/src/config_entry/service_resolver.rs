@@ -43,7 +43,7 @@ pub struct ServiceResolver {
     /// Resolves another target instead of this service.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub redirect: Option<Redirect>,
-    /// Failover settings by subset name. `*` applies to subsets without their own.
+    /// Failover settings by subset name. The key `*` applies to every subset that is not listed.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub failover: BTreeMap<Str, Failover>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -117,7 +117,7 @@ impl ServiceResolver {
         self.load_balancer.as_ref().map_or(Ok(()), LoadBalancer::check)
     }
 
-    /// Returns `true` if the resolver has no settings, making it equivalent to having none.
+    /// Returns `true` if the resolver has no settings and is therefore equivalent to no resolver.
     pub(crate) fn is_default(&self) -> bool {
         let Self { name, meta, tenancy, create_index, modify_index, .. } = self.clone();
         *self == Self { name, meta, tenancy, create_index, modify_index, ..Self::default() }

@@ -201,5 +201,5 @@ fn every_kind_enforces_meta_limits() {
 #[test]
 fn unknown_kind_error_mentions_stray_space() {
     let error = ConfigEntry::decode(&json!({"Kind": "mesh "})).unwrap_err();
-    assert!(error.to_string().contains("(with a space at its"), "{error}");
+    assert!(error.to_string().contains("(with leading or trailing whitespace)"), "{error}");
 }

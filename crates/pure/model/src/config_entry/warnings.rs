@@ -37,7 +37,7 @@ impl ConfigEntry {
             | Self::IngressGateway(_)
             | Self::InlineCertificate(_)
             | Self::TcpRoute(_)
-            | Self::TerminatingGateway(_) => "this version runs no such gateway",
+            | Self::TerminatingGateway(_) => "this version does not support this type of gateway",
             _ => return self.ignored_settings(),
         };
         Some(format!("{} {:?} is stored and has no effect: {reason}", self.kind(), &**self.name()))

@@ -69,7 +69,7 @@ pub struct CaSettings {
     pub config: BTreeMap<Str, Value>,
 }
 
-/// Limit on signing service certificates.
+/// Rate or concurrency limit for signing leaf certificates.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum SigningLimit {
     /// Unlimited.
@@ -90,18 +90,19 @@ pub enum CaSettingsError {
     #[error("must provide a private key when providing a root cert: set PrivateKey as well")]
     RootWithoutKey,
     /// `LeafCertTTL` is out of range.
-    #[error("LeafCertTTL is {0}: it must be from 1h to 8760h")]
+    #[error("LeafCertTTL is {0}: it must be between 1h and 8760h")]
     LeafTtl(GoDuration),
     /// `IntermediateCertTTL` is too short.
     #[error(
-        "IntermediateCertTTL is {0}: it must be at least 3h, and three times LeafCertTTL ({1})"
+        "IntermediateCertTTL is {0}: it must be at least 3h and at least three times \
+         LeafCertTTL ({1})"
     )]
     IntermediateTtl(GoDuration, GoDuration),
     /// `RootCertTTL` is too short.
     #[error("RootCertTTL is {0}: it must be at least IntermediateCertTTL ({1})")]
     RootTtl(GoDuration, GoDuration),
     /// Unsupported key type or size.
-    #[error("PrivateKeyType {0:?} with PrivateKeyBits {1} is not possible: {2}")]
+    #[error("PrivateKeyType {0:?} with PrivateKeyBits {1} is not supported: {2}")]
     KeyKind(Str, u32, &'static str),
 }
 
@@ -113,7 +114,7 @@ impl CaKeyKind {
             ("" | "ec", 384) => Ok(Self::P384),
             ("" | "ec", 521) => Ok(Self::P521),
             // Consul accepts P-224, but no RFC 8446 implementation can verify with it.
-            ("" | "ec", 224) => unsupported("TLS 1.3 has no P-224; use 256, 384 or 521"),
+            ("" | "ec", 224) => unsupported("P-224 cannot be used with TLS 1.3; use 256, 384 or 521"),
             ("" | "ec", _) => unsupported("an \"ec\" key must have 256, 384 or 521 bits"),
             ("rsa", 0 | 2048) => Ok(Self::Rsa2048),
             ("rsa", 4096) => Ok(Self::Rsa4096),
@@ -201,7 +202,7 @@ impl CaSettings {
         }
     }
 
-    /// Returns the time a replaced root stays trusted: twice the leaf TTL.
+    /// Returns how long a rotated-out root stays trusted: twice the leaf TTL.
     pub const fn overlap(&self) -> GoDuration {
         GoDuration(self.leaf_cert_ttl.0.saturating_mul(2))
     }

@@ -67,7 +67,7 @@ pub enum IntentionError {
     #[error("Cannot modify Destination partition/namespace/name for an intention once it exists.")]
     DestinationChanged,
     /// Entry metadata cannot be changed through a single intention.
-    #[error("Meta must not be specified; write it into the service-intentions config entry")]
+    #[error("Meta must not be specified; set it in the service-intentions config entry")]
     Meta,
     /// The resulting entry is invalid.
     #[error("{0}")]
@@ -145,7 +145,8 @@ fn create(
 ) -> Result<Option<ServiceIntentions>, IntentionError> {
     let mut entry = old.cloned().unwrap_or_else(|| empty(destination));
     if position_of_id(&entry, &source.legacy_id).is_some() {
-        // A retried request: the UUID is generated only once.
+        // The request is a retry of one that was already applied, since each request generates a
+        // new UUID.
         return Ok(None);
     }
     if position_of(&entry, &Caller::from_source(source, &entry.tenancy)).is_some() {
@@ -219,7 +220,7 @@ pub fn normalised(mut entry: ServiceIntentions) -> Result<ServiceIntentions, Int
     let mut entry = ConfigEntry::ServiceIntentions(entry);
     entry.normalise().map_err(|error| IntentionError::Invalid(error.to_string()))?;
     let ConfigEntry::ServiceIntentions(mut entry) = entry else {
-        return Err(IntentionError::Invalid("the entry changed its kind".to_owned()));
+        return Err(IntentionError::Invalid("config entry kind changed during validation".to_owned()));
     };
     for source in &mut entry.sources {
         if before.is_empty() {
@@ -282,7 +283,7 @@ mod tests {
         let entry = json!({"Kind": "service-intentions", "Name": "db",
             "Sources": [{"Name": name, "Action": action}]});
         let ConfigEntry::ServiceIntentions(entry) = ConfigEntry::decode(&entry).unwrap() else {
-            panic!("another kind");
+            panic!("expected a service-intentions entry");
         };
         Source { legacy_id: id.into(), ..entry.sources[0].clone() }
     }

@@ -48,7 +48,7 @@ pub enum Freshness {
 }
 
 impl Freshness {
-    /// Returns `heard` or `verified`.
+    /// Returns the value of the freshness response header: `heard` or `verified`.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Heard { .. } => "heard",

@@ -47,17 +47,17 @@ pub enum TokenError {
     Base64(usize),
     /// The input is truncated.
     #[error(
-        "failed to decode token: illegal base64 data at input byte {0}: it ends too early; copy the whole token again"
+        "failed to decode token: illegal base64 data at input byte {0}: unexpected end of input; copy the whole token again"
     )]
     Truncated(usize),
     /// The input includes quotes from a shell command or web page.
     #[error(
-        "failed to decode token: illegal base64 data at input byte {0}: the token is in quotes; leave them out"
+        "failed to decode token: illegal base64 data at input byte {0}: the token is in quotes; remove them"
     )]
     Quoted(usize),
     /// The input looks like a file name, such as `token.txt` or `/tmp/token`.
     #[error(
-        "failed to decode token: illegal base64 data at input byte {0}: this looks like the name of a file; to read the token from it, write @ before the name"
+        "failed to decode token: illegal base64 data at input byte {0}: this looks like a file name; to read the token from the file, prefix the name with @"
     )]
     FileName(usize),
     /// The input is unrelated text, such as a placeholder from a guide.
@@ -71,7 +71,7 @@ pub enum TokenError {
     )]
     Jwt(usize),
     /// The decoded content is not valid token JSON.
-    #[error("failed to decode token: not JSON inside: {0}; copy the whole token again")]
+    #[error("failed to decode token: invalid JSON: {0}; copy the whole token again")]
     Json(String),
     #[error("peering token server addresses value is empty")]
     NoAddresses,
@@ -222,7 +222,7 @@ fn classify_decode_error(text: &str, error: &DecodeError) -> TokenError {
 /// Describes the position of a JSON error without quoting the content.
 fn describe_json_error(error: &serde_json::Error) -> String {
     if error.is_eof() {
-        "it ends too early".to_owned()
+        "unexpected end of input".to_owned()
     } else {
         format!("syntax error at line {} column {}", error.line(), error.column())
     }

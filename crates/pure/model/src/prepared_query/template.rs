@@ -9,12 +9,12 @@ use crate::Str;
 
 const NAME_PREFIX_MATCH: &str = "name_prefix_match";
 
-/// Maximum total size of the interpolated strings of a rendered query, in bytes. Each expression
-/// can expand to the whole name, which any client chooses.
+/// Maximum total size of the interpolated strings of a rendered query, in bytes. The limit is
+/// needed because each expression can expand to the whole requested name, which is untrusted input.
 const MAX_RENDERED_BYTES: usize = 64 * 1024;
 
-/// Maximum length of the name that a template is executed for, in bytes. Its pattern is matched
-/// against the name, which any client chooses.
+/// Maximum length of the name that a template is executed for, in bytes. The limit bounds the cost
+/// of matching the template's pattern against this untrusted input.
 const MAX_NAME_BYTES: usize = 1024;
 
 /// An error rendering a template. The messages start like Consul's.
@@ -27,7 +27,7 @@ pub enum TemplateError {
     #[error("Bad format '{text}' in Service.{field}: {problem}")]
     Format { text: Str, field: &'static str, problem: Problem },
     #[error(
-        "The name is too long for this template: the query would have more than {MAX_RENDERED_BYTES} bytes"
+        "The name is too long for this template: the rendered query would exceed {MAX_RENDERED_BYTES} bytes"
     )]
     Length,
     #[error("The name is too long for a template: the maximum is {MAX_NAME_BYTES} bytes")]

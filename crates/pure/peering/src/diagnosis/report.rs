@@ -97,7 +97,7 @@ pub(super) fn render(
         report.details.extend(connection::stale_data_notice(context));
         if context.is_dialer {
             let command = context.local_command("retry");
-            report = report.step("After fixing it:", command, "skips the backoff");
+            report = report.step("After fixing the cause:", command, "skips the backoff");
         }
     }
     report

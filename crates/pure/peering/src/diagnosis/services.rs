@@ -156,7 +156,8 @@ fn failing_check(check: &HealthCheck) -> FailingCheck {
     FailingCheck { name: name.clone(), output }
 }
 
-/// Finds exported services that have no registered instance.
+/// Returns a finding that lists the exported services without a registered instance, if there are
+/// any.
 fn unregistered_exports(
     reader: &Reader<'_>,
     input: &DiagnosisInput<'_>,
@@ -179,7 +180,8 @@ fn unregistered_exports(
     (!services.is_empty()).then_some(Finding::ExportsNothing { of: exported.len(), services })
 }
 
-/// Finds exported mesh services that no intention allows any of this peer's services to call.
+/// Returns a finding that lists the exported mesh services that no intention allows any of this
+/// peer's services to call, if there are any.
 fn denied_exports(
     reader: &Reader<'_>,
     input: &DiagnosisInput<'_>,

@@ -26,7 +26,8 @@ pub(super) fn node(node: &model::Node) -> Node {
     }
 }
 
-/// Converts a typical instance. Proxy and Connect settings are not exported.
+/// Converts an instance of kind "typical" (not a proxy or gateway). Proxy and Connect settings are
+/// not exported.
 pub(super) fn service(service: &model::NodeService) -> NodeService {
     let id = if service.id.is_empty() { &service.service } else { &service.id };
     NodeService {

@@ -181,7 +181,7 @@ fn plan<'a>(
 
 /// peering/T-27
 #[test]
-fn a_proxy_has_one_entry_for_each_gateway() {
+fn proxy_has_one_instance_per_gateway() {
     let identity = identity();
     let gateways = [gateway("z", "gw"), gateway("a", "gw"), gateway("m", "")];
     let payload = proxy_payload(&plan(&identity, "web", "", &[]), &gateways);

@@ -49,7 +49,7 @@ pub enum ImportError {
     /// The service list has too many names.
     #[error("Services contains more than {limit} names")]
     TooManyNames { limit: usize },
-    #[error("ResourceID must be the service's name, but it is empty")]
+    #[error("ResourceID must be a service name, but it is empty")]
     NoResourceId,
     #[error("Nodes[{entry}].{field} must be set")]
     MissingField {
@@ -94,7 +94,7 @@ pub enum ImportError {
         actual: String,
     },
     /// The service list contains an empty name.
-    #[error("Services[{entry}] must be a service's name, but it is empty")]
+    #[error("Services[{entry}] must be a service name, but it is empty")]
     EmptyListedName { entry: usize },
     #[error("TrustDomain must be set")]
     NoTrustDomain,

@@ -17,7 +17,7 @@ use wire::service as sent;
 use super::{CHECK_BYTES, INSTANCE_BYTES, ImportError, LocalNames, MAX_NAME_LEN, MAX_ROWS_BYTES};
 use crate::truncate::truncate_untrusted;
 
-/// Protobuf field numbers of CheckServiceNode.
+/// Protobuf field numbers of `CheckServiceNode`.
 const NODE: u32 = 1;
 const SERVICE: u32 = 2;
 const CHECKS: u32 = 3;

@@ -12,8 +12,9 @@ use state::{Command, ImportedService, ServiceQuery, Store};
 
 use crate::import::qualified_name;
 
-/// Narrowed imports may replace up to one in this many of a service's bytes before it is written in
-/// full again. Until then, the replaced rows still count against the peer's budget.
+/// A service is written in full again once narrowed imports have replaced more than `1 /
+/// MAX_REPLACED_DIVISOR` of its bytes. Until then, the replaced rows still count against the peer's
+/// budget.
 const MAX_REPLACED_DIVISOR: usize = 4;
 
 /// Narrows the imports of one stream. The first update of each service is written in full, so a new
@@ -96,8 +97,8 @@ impl Narrowing {
     }
 }
 
-/// Returns `true` for a complete, non-empty service. Parts are budgeted separately, and removals
-/// not at all.
+/// Returns `true` for a complete, non-empty service. Only those are tracked: each part of a split
+/// service is charged to the peer's budget separately, and a removal is not charged.
 fn is_complete(service: &ImportedService) -> bool {
     service.from.is_none() && service.until.is_none() && !service.instances.is_empty()
 }
@@ -117,7 +118,8 @@ fn stored(store: &Store, scope: &Scope, service: &ImportedService) -> Vec<CheckS
     store.query(&query)
 }
 
-/// Returns one part per changed node, or `None` if too much has changed.
+/// Returns one part per changed node, or `None` if the changes exceed the share set by
+/// [`MAX_REPLACED_DIVISOR`].
 fn changed_nodes(
     service: &ImportedService,
     stored: &[CheckServiceNode],

@@ -124,8 +124,8 @@ mod tests {
         apply(&mut store, &json!({"PeeringGenerate": peering}));
         assert_eq!(find_conflict(&bundle("east.consul", "", &["e"]), "r", &store), None);
 
-        // Allowed: the same clusters again, their other partitions, and the domain of a deleted
-        // peering.
+        // No conflict: a second peering with the same cluster, another partition of a known
+        // cluster, or the trust domain of a deleted peering.
         assert_eq!(conflict_message(&store, bundle("east.consul", "", &["e"])), None);
         assert_eq!(conflict_message(&store, bundle("east.consul", "team", &["e", "new"])), None);
         assert_eq!(conflict_message(&store, bundle("home.consul", "team", &["h"])), None);

@@ -18,8 +18,8 @@ pub enum Event {
     Frame(ReplicationMessage),
     /// Exported data may have changed.
     ExportsChanged(ExportsChanged),
-    /// An import was committed or has finally failed. An exporter resends a rejected resource only
-    /// when it changes, so the server retries before reporting failure (`peering/T-35`).
+    /// An import was committed or has failed permanently. An exporter resends a rejected resource
+    /// only when it changes, so the server retries before reporting failure (`peering/T-35`).
     Imported {
         ticket: Ticket,
         /// The error text is sent to the exporter and must not contain secrets.
@@ -46,9 +46,11 @@ pub enum Event {
 pub struct ExportsChanged {
     /// Store index up to which all changes have been reported.
     pub index: u64,
-    /// Any service may have been exported or unexported, or gained or lost its synthetic proxy.
+    /// `true` if any service may have been exported or unexported, or gained or lost its synthetic
+    /// proxy.
     pub list: bool,
-    /// Like `list`, but limited to these lowercase names.
+    /// Lowercase names of individual services that may have been exported or unexported, or gained
+    /// or lost their synthetic proxy.
     pub list_names: BTreeSet<Str>,
     /// Lowercase names of services whose instances, checks, nodes or discovery chain changed. Names
     /// that are not exported are ignored.

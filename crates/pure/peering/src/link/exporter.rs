@@ -155,7 +155,8 @@ impl Exporter {
         self.window.remove(nonce)
     }
 
-    /// Returns the proof for a heartbeat, or `None` while anything is unsent or unacknowledged.
+    /// Returns the proof for a heartbeat, or `None` if the peer does not support proofs or has not
+    /// acknowledged the latest version of every resource.
     pub(super) fn proof(&mut self, status: &LinkStatus) -> Option<Proof> {
         if !self.wants_proofs {
             return None;
@@ -176,8 +177,9 @@ impl Exporter {
         self.last_proof_request = self.last_proof_request.max(number);
     }
 
-    /// Returns `true` if a heartbeat is due even though no proof is. No proof follows an oversized
-    /// or rejected resource, and a peer that requested one would mistake silence for a hung server.
+    /// Returns `true` if a heartbeat without a proof should be sent now, because the peer requested
+    /// a proof or the set of oversized resources changed. No proof is possible while a resource is
+    /// oversized or rejected, and the peer would mistake silence for a hung server.
     pub(super) fn is_report_due(&self, status: &LinkStatus) -> bool {
         let is_idle = self.window.len() == 0 && self.queue.len() == 0;
         self.wants_proofs
@@ -292,16 +294,17 @@ impl Exporter {
         }
         if withdrawn {
             self.sent.remove(&key);
-            // The peer treats all spellings as one proxy, so this also removed the listed one. The
-            // withdrawal cannot be skipped: Consul loses an instance whose ID changes only in case.
+            // The peer treats all case variants as one proxy, so this withdrawal also removes the
+            // proxy that is still listed. It cannot be skipped, because Consul loses an instance
+            // whose ID changes only in case.
             if let ResourceKey::Proxy(name) = &key
                 && let Some(listed) = self.list.spelling(&name.to_lowercase())
                 && listed != name
             {
                 let proxy = ResourceKey::Proxy(listed.clone());
                 self.force_resend(proxy.clone());
-                // Send it first, because calls to the service fail until it arrives. It is delayed
-                // only if an earlier version is still unacknowledged.
+                // Resend the listed proxy first, because calls to the service fail until it
+                // arrives. It is delayed only if an earlier version is still unacknowledged.
                 self.queue.push_front(proxy);
             }
         } else {
@@ -348,20 +351,21 @@ impl Exporter {
         self.queue_refreshed(refresh, source);
     }
 
-    /// Forgets a name that is no longer exported. Nothing is sent for the service itself, because
-    /// the next list removes it.
+    /// Stops tracking a name that is no longer exported. Nothing is sent for the service itself,
+    /// because the next list removes it.
     fn unlist(&mut self, name: &Str) {
         if self.sent.remove(&ResourceKey::Service(name.clone())) {
-            // Force the next list to be sent even if it equals the last one, as it does when the
-            // service was sent after that list.
+            // The service may have been sent after the last list. The next list can then be
+            // identical to that one, but must still be sent to remove the service.
             self.sent.put(ResourceKey::List, None);
         }
         self.queue.remove(&ResourceKey::Service(name.clone()));
         self.blocked_bytes = None;
         let proxy = ResourceKey::Proxy(name.clone());
         if self.sent.contains(&proxy) {
-            // The list may remove the proxy before it is withdrawn, and the service may be exported
-            // again by then.
+            // The next list may remove the proxy at the peer before its withdrawal is sent. If the
+            // service is exported again by then, the proxy must be resent even though it is
+            // unchanged.
             self.force_resend(proxy);
         } else {
             self.queue.remove(&proxy);

@@ -47,13 +47,14 @@ const MAX_REJECTED: usize = 1_024;
 /// Maximum number of tracked services that arrived without being listed.
 const MAX_UNLISTED: usize = 1_024;
 
-/// Maximum length of a nonce, which is echoed back, in bytes. Consul's nonces have 8.
+/// Maximum length of a response nonce, in bytes. It is bounded because it is echoed back; Consul's
+/// nonces are 8 bytes long.
 const MAX_NONCE_LEN: usize = 256;
 
 #[derive(Debug)]
 pub(super) struct Importer {
     local: LocalNames,
-    /// Only a dialer accepts server addresses.
+    /// `true` on the dialer, which is the only side that accepts server addresses.
     is_dialer: bool,
     next_ticket: u64,
     lists: ListReader,
@@ -61,7 +62,8 @@ pub(super) struct Importer {
     /// Lowercase names of the synthetic proxies received before the peer's first list; `None`
     /// afterwards.
     proxies: Option<BTreeSet<QualifiedName>>,
-    /// `true` if the peer sends the proxies of its first list before that list. Consul does not.
+    /// `true` if the peer sends its synthetic proxies before its first service list. Consul sends
+    /// the list first.
     proxies_come_first: bool,
     /// The peer's latest list, set on receipt rather than on commit.
     listed: Option<PeerList>,

@@ -67,7 +67,8 @@ pub struct LinkStatus {
     pub exported: OrdSet<Str>,
     /// Number of resources in flight.
     pub unacknowledged: usize,
-    /// Number of resources waiting to be examined or sent.
+    /// Number of resources that are queued for sending, or deferred until their previous version is
+    /// acknowledged.
     pub unsent: usize,
     /// Resources too large to send, with their sizes in bytes. The peer keeps its previous version.
     pub too_large: BTreeMap<Str, usize>,

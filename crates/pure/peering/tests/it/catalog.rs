@@ -130,13 +130,14 @@ impl FakeCatalog {
     }
 }
 
-/// Builds a change of the services in `names` and, if `list` is set, of the whole list.
+/// Builds a notification that the services in `names` changed and, if `list` is set, that the whole
+/// list may have changed.
 pub(crate) fn changed(list: bool, names: &[&str]) -> ExportsChanged {
     let names = names.iter().map(|name| Str::from(*name)).collect();
     ExportsChanged { list, names, ..ExportsChanged::default() }
 }
 
-/// Builds a change that affects the list membership of `service` only.
+/// Builds a notification that only `service` may have been exported or unexported.
 pub(crate) fn list_change(service: &str) -> ExportsChanged {
     ExportsChanged {
         list_names: [service.to_lowercase().into()].into(),

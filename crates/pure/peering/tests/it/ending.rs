@@ -135,7 +135,7 @@ fn only_heartbeats_keep_a_stream_alive() {
     assert_eq!(link.poll_effect(), None);
     link.handle(Event::Timer, 220_000);
     let Some(Effect::Fail { message, .. }) = link.poll_effect() else {
-        panic!("must fail");
+        panic!("expected the stream to fail");
     };
     assert_eq!(message, "heartbeat timeout");
 }

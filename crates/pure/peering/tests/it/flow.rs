@@ -77,7 +77,7 @@ fn at_most_32_responses_are_in_flight() {
     }
     assert_eq!(sent.len(), 101);
     assert_eq!(sent[100].resource_id, "exported-service-list");
-    assert_eq!(sent[100].nonce, "00000065", "one counter for all types");
+    assert_eq!(sent[100].nonce, "00000065", "all resource types share one nonce counter");
 }
 
 #[test]
@@ -267,12 +267,12 @@ fn pauses_reading_while_imports_are_pending() {
         while let Some(peering::Effect::Import(ticket, _)) = link.poll_effect() {
             tickets.push(ticket);
         }
-        assert!(received < 10_000, "never stops");
+        assert!(received < 10_000, "the link never paused reading");
     }
     // The peer's heartbeats are queued behind unread frames, so the timeout must not fire.
     assert!(link.next_timeout().is_some_and(|due| due < 120_000));
     link.handle(Event::Timer, 500_000);
-    assert!(link.next_timeout().is_some(), "still running");
+    assert!(link.next_timeout().is_some(), "the stream must not time out while reading is paused");
     for ticket in tickets {
         link.handle(Event::Imported { ticket, result: Ok(()) }, 500_000);
     }

@@ -23,7 +23,8 @@ fn shop(services: &[&str]) -> FakeCatalog {
     catalog
 }
 
-/// As a service it has no instances, so sending it would empty the proxy of the same name.
+/// A synthetic proxy's name has no instances as a service, so sending it as one would empty the
+/// proxy at the peer.
 #[test]
 fn proxy_name_is_not_sent_as_a_service() {
     let mut catalog = shop(&["web"]);

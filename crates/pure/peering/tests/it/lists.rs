@@ -101,8 +101,8 @@ fn respelled_proxy_is_sent_before_new_services() {
     assert!(sim.acceptor.link.status().sent_all);
 }
 
-/// The list takes the last slot of the second window, and the proxy's withdrawal is queued behind
-/// it.
+/// The list takes the last slot of the second send window, and the proxy's withdrawal is queued
+/// behind it.
 #[test]
 fn resends_proxy_removed_by_list_when_service_returns() {
     let mut sim = synced(1);

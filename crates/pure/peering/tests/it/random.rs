@@ -156,7 +156,7 @@ impl Walk {
                     if self.link.poll_transmit(self.now, &self.catalog).is_none() {
                         break;
                     }
-                    assert!(!self.ended, "a frame after the end");
+                    assert!(!self.ended, "a frame was sent after the stream ended");
                 }
             }
             Step::PollEffects(count) => {

@@ -176,7 +176,7 @@ impl Simulation {
                 }
             }
         }
-        panic!("the simulation does not settle");
+        panic!("the simulation did not settle");
     }
 
     /// Runs one round at the current time. Returns `true` if there was progress.

@@ -5,7 +5,8 @@ use peering::ExportsChanged;
 use crate::catalog::{FakeCatalog, changed};
 use crate::simulation::Simulation;
 
-/// The acceptor exports `web` (two instances, in the mesh, one gateway); the dialer exports `api`.
+/// Returns a simulation in which the acceptor exports `web` (two instances, in the mesh, one
+/// gateway) and the dialer exports `api`.
 fn world() -> Simulation {
     let mut dialer = FakeCatalog::new("east");
     dialer.export("api", 1);
@@ -39,7 +40,7 @@ fn initial_sync_replicates_all_resources() {
     let acceptor = &sim.acceptor;
     assert_eq!(acceptor.services.keys().map(|name| &**name).collect::<Vec<_>>(), ["api"]);
     assert!(acceptor.bundle.is_some());
-    assert_eq!(acceptor.addresses, None, "an acceptor never asks for addresses");
+    assert_eq!(acceptor.addresses, None, "an acceptor must not subscribe to server addresses");
 
     for side in [dialer, acceptor] {
         let status = side.link.status();
@@ -111,8 +112,7 @@ fn removing_last_instance_sends_empty_service() {
     assert_eq!(sim.dialer.list.as_deref(), Some(["web".into()].as_slice()));
 }
 
-/// The list comes last.
-/// peering/I-11
+/// The proxy is withdrawn before the shorter list is sent. peering/I-11
 #[test]
 fn unexporting_empties_the_proxy_and_shortens_the_list() {
     let mut sim = synced();

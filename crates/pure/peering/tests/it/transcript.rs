@@ -78,7 +78,7 @@ fn replay(name: &str, text: &str, side: ReplayRole) {
         sent += actual.len();
         assert_same(&actual, &expected, &format!("{name}, our {side:?}, phase {:?}", phase.title));
     }
-    assert!(sent > 15, "the recording is longer than {sent}");
+    assert!(sent > 15, "only {sent} frames were replayed; the recording has more");
     assert_eq!(replayer.link.status().last_nack, None);
 }
 

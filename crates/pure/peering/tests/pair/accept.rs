@@ -50,7 +50,7 @@ impl Simulation {
                     })) => {
                         self.on_open(side, number, &open);
                     }
-                    other => panic!("a call begins with {other:?}"),
+                    other => panic!("expected Open as the first frame, got {other:?}"),
                 }
             }
         }

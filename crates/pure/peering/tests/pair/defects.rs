@@ -6,7 +6,7 @@ use crate::simulation::{Defect, Simulation};
 
 const SEEDS: u64 = 200;
 
-/// Runs one scenario. Returns whether the invariants hold at the end, and the number of failed
+/// Runs one scenario. Returns `true` if the invariants hold at the end, and the number of failed
 /// proofs.
 fn run_seed(seed: u64, defect: Option<Defect>, with_proofs: bool) -> (bool, usize) {
     let mut sim = Simulation::new(seed);

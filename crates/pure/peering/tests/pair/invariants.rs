@@ -82,7 +82,8 @@ impl Simulation {
         Ok(())
     }
 
-    /// Checks that the side's local rows equal those of a replay without any peer.
+    /// Checks that the side's local rows equal those produced by replaying its local writes on a
+    /// cluster without a peer.
     fn check_local_rows(&self, side: usize) -> Result<(), String> {
         let side = &self.sides[side];
         let mut replay = Side::new(&side.datacenter, &side.partition, &side.peer_name);

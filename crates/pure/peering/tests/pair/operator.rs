@@ -153,7 +153,7 @@ impl Simulation {
         }});
         match parse_command(command) {
             Command::PeeringEstablish { peering, .. } => peering,
-            other => panic!("not a row: {other:?}"),
+            other => panic!("expected PeeringEstablish, got {other:?}"),
         }
     }
 }

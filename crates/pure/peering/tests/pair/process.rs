@@ -55,7 +55,7 @@ pub(crate) struct Proposal {
     pub(crate) waiter: Waiter,
 }
 
-/// The task waiting for a proposal's result.
+/// Task that is waiting for a proposal's result.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Waiter {
     Import(u32),
@@ -106,8 +106,8 @@ impl Process {
         self.proposals.push_back(Proposal { due, command, waiter });
     }
 
-    /// Registers a new stream; of two streams, the one with the older epoch is replaced. Changes
-    /// after `index` are delivered incrementally.
+    /// Registers a new stream. If the peering already has one, the stream with the older epoch is
+    /// replaced. Changes after `index` are delivered incrementally.
     pub(crate) fn begin(&mut self, wire: u32, mut pump: Pump, index: u64, now: u64) {
         let baseline = ExportsChanged { index, ..ExportsChanged::default() };
         pump.link.handle(Event::ExportsChanged(baseline), now);

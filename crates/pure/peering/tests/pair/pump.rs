@@ -87,8 +87,8 @@ impl Pump {
         self.changes.push_back((now + 2, change));
     }
 
-    /// Drains the writer's steps. Returns the next command to commit, and whether there was any
-    /// step.
+    /// Drains the writer's steps. Returns the next command to commit, if any, and `true` if there
+    /// was any step.
     pub(crate) fn import(
         &mut self,
         store: &Store,

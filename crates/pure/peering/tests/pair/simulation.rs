@@ -109,7 +109,7 @@ impl Simulation {
                 }
             }
         }
-        panic!("the simulation does not settle");
+        panic!("the simulation did not settle");
     }
 
     /// Runs until a stream is established and has been idle for 3 s.
@@ -198,8 +198,8 @@ impl Simulation {
             let (frames, bytes) = wire.to[to].resources();
             let peak = &mut self.peak_heartbeat_backlog;
             *peak = (peak.0.max(frames), peak.1.max(bytes));
-            assert!(frames <= WINDOW_FRAMES, "a heartbeat behind {frames} resources");
-            assert!(frames <= 1 || bytes <= WINDOW_BYTES, "a heartbeat behind {bytes} bytes");
+            assert!(frames <= WINDOW_FRAMES, "a heartbeat was queued behind {frames} resources");
+            assert!(frames <= 1 || bytes <= WINDOW_BYTES, "a heartbeat was queued behind {bytes} bytes");
         }
         if let Some(defect) = self.defect
             && let Packet::Frame(frame) = &packet
@@ -248,7 +248,7 @@ impl Simulation {
         }
     }
 
-    /// Ends the partition for new connections.
+    /// Ends the network partition for new connections. Existing connections keep dropping traffic.
     pub(crate) fn heal(&mut self) {
         self.net.partitioned = [false; 2];
     }
@@ -274,7 +274,7 @@ impl Simulation {
     }
 
     /// Kills the process and restarts it at `starts_at`. A random prefix of its proposals is
-    /// committed and the rest is lost. With `silently`, the other side receives no reset.
+    /// committed and the rest is lost. If `silently` is set, the other side receives no reset.
     pub(crate) fn crash(&mut self, side: usize, starts_at: u64, silently: bool) {
         let Some(process) = self.sides[side].process.take() else { return };
         self.sides[side].starts_at = starts_at;

@@ -72,13 +72,13 @@ pub(crate) fn adopt(index: u64, state: &dyn ArchiveSource) -> Result<Restored, A
             import.skipped.iter().map(|(description, count)| format!("{count} {description}"));
         let counts: Vec<String> = counts.collect();
         let text =
-            format!("left out, as this release has no place for them: {}", counts.join(", "));
+            format!("skipped records that this release does not support: {}", counts.join(", "));
         import.warn(&text);
     }
     Ok(Restored { store: import.store, warnings: import.warnings })
 }
 
-/// The rank of records that no other record depends on.
+/// Import rank of the records that no other record depends on. They are imported last.
 const LAST_RANK: u8 = 4;
 
 /// Returns the import order of a record type. Referenced records come first; in the file, tokens
@@ -102,7 +102,7 @@ impl SnapshotImport<'_> {
         }
         self.import_record(kind, &value).map_err(|reason| {
             let name = kinds::name(kind);
-            ArchiveError::Damaged(format!("a row of type {name} cannot be read: {reason}"))
+            ArchiveError::Damaged(format!("a record of type {name} cannot be read: {reason}"))
         })
     }
 
@@ -131,10 +131,10 @@ impl SnapshotImport<'_> {
             // Internal to Consul servers: tombstones, chunked writes, federation states, system
             // metadata and free virtual IPs.
             5 | 29 | 30 | 31 | 33 => return Ok(()),
-            12 => "intentions in the form before 1.9",
-            42 => "resources of the v2 API",
-            64.. => "rows of the Enterprise edition",
-            _ => "rows of an unknown type",
+            12 => "legacy (pre-1.9) intentions",
+            42 => "v2 API resources",
+            64.. => "Enterprise records",
+            _ => "records of an unknown type",
         };
         *self.skipped.entry(description).or_default() += 1;
         Ok(())
@@ -175,7 +175,7 @@ fn json(value: &Value<'_>) -> serde_json::Value {
 /// Returns the record as a JSON object. The archive is untrusted, so it may hold any other type.
 fn fields(value: &Value<'_>) -> Result<serde_json::Value, String> {
     let fields = json(value);
-    if fields.is_object() { Ok(fields) } else { Err("it has no fields".into()) }
+    if fields.is_object() { Ok(fields) } else { Err("it is not a map".into()) }
 }
 
 /// Restores the original `CreateIndex` of a row that was just written.

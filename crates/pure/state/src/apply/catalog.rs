@@ -35,7 +35,8 @@ pub(super) fn register(
     let name = node.node.clone();
     let stored = tx.store.nodes.get(&node_key(&scope, &name));
     let is_node_written = !(skip_node_update && stored.is_some());
-    // Such a registration needs no permission on the node, so it must not alter the row.
+    // A registration that leaves the node unchanged needs no permission on it, so it must not alter
+    // the stored row.
     let node = match stored {
         Some(stored) if stored.is_unchanged_by(&node) => Node::clone(stored),
         _ => node,

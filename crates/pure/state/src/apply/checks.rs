@@ -14,7 +14,7 @@ use crate::{
     keys::{check_key, instance_check_key, node_key, service_key},
 };
 
-/// Returns the stored check if it changed.
+/// Writes a check and updates its indexes. Returns the stored check if it changed.
 pub(super) fn write(
     tx: &mut Transaction<'_>,
     scope: &Scope,

@@ -26,7 +26,8 @@ pub(super) fn write(
     if let Some(stored) = stored {
         entry.copy_status_from(stored);
     }
-    // As in Consul, this precedes the CAS check, so that a retry after a lost reply succeeds.
+    // As in Consul, an identical entry succeeds before the CAS check, so that a retry after a lost
+    // reply succeeds.
     if stored.is_some_and(|stored| stored.same_content(&entry)) {
         return Ok(Reply::Bool(true));
     }

@@ -100,7 +100,7 @@ pub(super) fn is_delayed(store: &Store, key: &Key) -> bool {
     store.lock_delays.get(key).is_some_and(|until| **until > store.now)
 }
 
-/// Writes an entry, including its session, and updates the lock index.
+/// Writes an entry, including its session, and updates the index of locks by session.
 pub(super) fn put_entry(tx: &mut Transaction<'_>, entry: KvEntry) {
     let key = kv_key(&entry.tenancy(), &entry.key);
     let written = tx.put_row(|store| &mut store.kv, key, entry);

@@ -1,6 +1,6 @@
-//! A node's ID is its identity: the index of nodes by ID, and renames.
+//! Maintains the index of nodes by ID and handles renames. A node is identified by its ID.
 //!
-//! Earlier releases stored one ID under several names. Those rows stay until the ID moves to
+//! Earlier releases could store one ID under several names. Those rows stay until the ID moves to
 //! another name, so the index allows several nodes for an ID.
 
 use std::{collections::BTreeMap, sync::Arc};

@@ -31,7 +31,7 @@ pub(super) fn create(tx: &mut Transaction<'_>, row: &StoredPeering) {
     };
     let mut row = StoredPeering {
         peering: Peering {
-            // Log time, because the retention period is measured from it.
+            // Uses log time, because the retention period is measured from this timestamp.
             deleted_at: Some(Timestamp::from_millis(tx.store.now)),
             meta: Default::default(),
             ..row.peering.clone()

@@ -51,7 +51,7 @@ pub(super) fn restore(
     let received: Vec<&[u8]> =
         tx.store.restores.range(&prefix).map(|(_, row)| row.value.expose().as_slice()).collect();
     if received.len() != parts as usize {
-        return Err(ApplyError::Restore("another restore has begun meanwhile".into()));
+        return Err(ApplyError::Restore("another restore started in the meantime".into()));
     }
     let restored = unpack_from_log(&received);
     replace_with(tx, restored.map_err(|error| ApplyError::Restore(error.to_string()))?)?;
@@ -68,7 +68,7 @@ fn discard_parts(tx: &mut Transaction<'_>) {
 /// above any that either cluster has returned, so that every blocking query wakes.
 fn replace_with(tx: &mut Transaction<'_>, restored: Store) -> Result<(), ApplyError> {
     if restored.index >= INDEX_LIMIT {
-        return Err(ApplyError::Restore(format!("its index {} cannot be", restored.index)));
+        return Err(ApplyError::Restore(format!("its index {} is out of range", restored.index)));
     }
     let Store { index, shift, now, apply_version, ref replies, ref autopilot, .. } = *tx.store;
     let autopilot = autopilot.get(&Key::of(&[])).cloned();
@@ -85,7 +85,7 @@ fn replace_with(tx: &mut Transaction<'_>, restored: Store) -> Result<(), ApplyEr
     discard_parts(tx);
     restored_delays::limit_lock_delays(tx);
     if let Some(current) = autopilot {
-        // CAS index 0: the archive's own configuration takes precedence.
+        // With CAS index 0, the current configuration is kept only if the archive has none.
         autopilot::put(tx, &current, Some(0));
     }
     config_rows::reconcile_gateways(tx);

@@ -6,8 +6,8 @@ use crate::{Key, apply_version::WALL_CLOCK};
 /// The maximum `LockDelay` of a session, in milliseconds.
 const MAX_LOCK_DELAY: u64 = 60_000;
 
-/// Ends every delay within the maximum from now. Otherwise a snapshot taken while the clock was
-/// days ahead would block its keys for days.
+/// Caps every lock delay at [`MAX_LOCK_DELAY`] from now. Otherwise a snapshot taken while the clock
+/// was days ahead would block its keys for days.
 pub(super) fn limit_lock_delays(tx: &mut Transaction<'_>) {
     if tx.store.apply_version < WALL_CLOCK {
         return;

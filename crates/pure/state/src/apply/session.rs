@@ -95,8 +95,8 @@ fn detach_from_check(
         let rows = tx.store.sessions_by_check.range(&prefix);
         let rows: Vec<Key> = rows.map(|(key, _)| key.clone()).collect();
         for row in rows {
-            // Removing the row queues the session only once, however often the check fails
-            // meanwhile.
+            // Removing the index row ensures that the session is queued only once, however often
+            // the check fails meanwhile.
             tx.store.sessions_by_check.remove_untracked(&row);
             if let Some(session) = session_of_check_index(&row) {
                 end(tx, &session);

@@ -1,5 +1,5 @@
-//! Creates, updates and marks for deletion partitions and namespaces. Every write requires its
-//! tenancy to exist.
+//! Creates and updates partitions and namespaces, and marks them for deletion. Every write requires
+//! its tenancy to exist.
 
 use std::sync::Arc;
 

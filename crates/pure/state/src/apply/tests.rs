@@ -152,7 +152,7 @@ fn rejected_command_changes_nothing() {
     assert_eq!(store.query_tracked(&query::NodeList { scope: Scope::default() }), before);
 }
 
-/// peering/T-36
+/// Covers peering/T-36.
 #[test]
 fn secrets_are_used_once_and_superseded() {
     let mut store = Store::default();
@@ -181,7 +181,7 @@ fn secrets_are_used_once_and_superseded() {
     assert_eq!(&*store.peering_with_id("id-1").unwrap().peering.remote.datacenter, "dc2");
 }
 
-/// peering/T-11
+/// Covers peering/T-11.
 #[test]
 fn rejects_role_change_and_token_for_terminated_acceptor() {
     let mut store = Store::default();
@@ -204,7 +204,7 @@ fn rejects_role_change_and_token_for_terminated_acceptor() {
     assert_eq!(rejected, Reply::Rejected(ApplyError::Terminated("gamma".into())));
 }
 
-/// peering/T-38
+/// Covers peering/T-38.
 #[test]
 fn import_is_diffed_and_isolated_from_local_rows() {
     let mut store = Store::default();

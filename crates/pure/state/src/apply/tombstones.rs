@@ -42,6 +42,6 @@ mod tests {
             count(&store)
         };
         assert_eq!([3, 4].map(|index| reaped(&mut store, index)), [1, 0]);
-        assert_eq!(store.import_bytes.index_of(&Key::of(&["c"])), 4, "no index falls");
+        assert_eq!(store.import_bytes.index_of(&Key::of(&["c"])), 4, "the index must not decrease");
     }
 }

@@ -23,7 +23,7 @@ impl<'s> Transaction<'s> {
         Self { store, touched: Vec::new(), wall_clock: None }
     }
 
-    /// The index of the command being applied.
+    /// Returns the index of the command being applied.
     pub(super) const fn index(&self) -> u64 {
         self.store.index
     }

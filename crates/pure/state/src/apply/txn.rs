@@ -11,8 +11,8 @@ use crate::{ApplyError, Reply, Store, reply_cache::row_bytes};
 /// Maximum approximate size of a transaction's results, excluding its largest operation, in bytes.
 /// One operation may read as much as a standalone request, but many must not multiply that.
 const MAX_EXTRA_RESULT_BYTES: usize = 16 << 20;
-const RESULTS_TOO_LARGE: &str = "the transaction would yield more than 16 MiB beside its largest operation; \
-                        read large trees of keys one by one";
+const RESULTS_TOO_LARGE: &str = "the transaction results exceed 16 MiB, not counting the largest operation; read large key \
+     trees in separate requests";
 
 /// Result rows of one operation, or its error message.
 type OperationResult = Result<Vec<TxnResult>, String>;

@@ -7,7 +7,7 @@ use sha2::{Digest, Sha256};
 /// A writer that counts and hashes its input.
 #[derive(Default)]
 pub(super) struct Checksum {
-    /// In bytes.
+    /// Number of bytes written.
     pub(super) size: u64,
     hash: Sha256,
 }

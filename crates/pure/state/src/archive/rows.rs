@@ -64,7 +64,7 @@ fn each_table_record(
                 remaining -= 1;
                 count += 1;
             }
-            // Loading a store also derives rows of other tables.
+            // Loading a store also derives rows of other tables, so filter by table.
             decode_batch(table, count, &rows)?.each_record(|record| {
                 if record.kind == table {
                     visit(record);

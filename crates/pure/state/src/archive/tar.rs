@@ -1,4 +1,5 @@
-//! As much of the format `tar` (POSIX.1-1988, `ustar`) as archives need: files one after another.
+//! Minimal reader and writer for the `tar` format (POSIX.1-1988, `ustar`), limited to a flat
+//! sequence of files.
 //!
 //! The `tar` crate encodes and decodes headers. Its `Archive` is not used, because an entry borrows
 //! it and so cannot be returned as an owned reader, and because it accepts a stream that lacks the
@@ -76,12 +77,12 @@ pub(super) fn begin(to: &mut impl Write, name: &str, size: u64) -> io::Result<()
     to.write_all(header.as_bytes())
 }
 
-/// Pads a member.
+/// Pads a member of `size` bytes to a block boundary.
 pub(super) fn end(to: &mut impl Write, size: u64) -> io::Result<()> {
     to.write_all(&[0; BLOCK][..padding(size)])
 }
 
-/// Ends the archive.
+/// Writes the end-of-archive marker.
 pub(super) fn finish(to: &mut impl Write) -> io::Result<()> {
     to.write_all(&[0; 2 * BLOCK])
 }

@@ -20,7 +20,7 @@ fn put(key: &str, value: &str) -> Command {
     Command::KvPut { entry: KvEntry { value: value.into(), ..entry }, cas: None }
 }
 
-/// A store with one key, at this index.
+/// Builds a store with one key written at `index`.
 fn store(index: u64, key: &str) -> Store {
     let mut store = Store::default();
     apply(&mut store, index, put(key, "value"));
@@ -40,7 +40,7 @@ fn keys(store: &Store) -> (Vec<String>, u64) {
     (entries.iter().map(|entry| entry.key.to_string()).collect(), index)
 }
 
-/// Restores through the log, in parts of this size.
+/// Restores `from` into `store` through the log, in parts of `size` bytes.
 fn restore(store: &mut Store, index: u64, from: &Store, size: usize) -> Reply {
     let packed = pack_for_log(from).unwrap();
     let mut parts = 0;
@@ -100,8 +100,8 @@ fn restore_with_missing_parts_changes_nothing() {
     let mut target = store(5, "old");
     let before = keys(&target);
     let command = Command::Restore { restore: "r".into(), parts: 3, node_grace: 0 };
-    let Reply::Rejected(error) = apply(&mut target, 6, command) else { panic!("not refused") };
-    assert_eq!(error.to_string(), "nothing was restored: another restore has begun meanwhile");
+    let Reply::Rejected(error) = apply(&mut target, 6, command) else { panic!("the restore was not rejected") };
+    assert_eq!(error.to_string(), "nothing was restored: another restore started in the meantime");
     assert_eq!(keys(&target), before);
 }
 
@@ -117,7 +117,7 @@ fn invalid_archives_give_one_line_errors() {
     let foreign = "not a snapshot archive: unexpected file \"etc/passwd\" in it";
     assert_eq!(error_text(&packed(&[("etc/passwd", b"x")])), foreign);
     let wrong = [("meta.json", &b"{}"[..]), ("state.bin", b""), ("SHA256SUMS", b"0  meta.json\n")];
-    let damaged = "the archive is damaged: meta.json does not match its sum; copy or save it again";
+    let damaged = "the archive is damaged: meta.json does not match its checksum; copy or save it again";
     assert_eq!(error_text(&packed(&wrong)), damaged);
     assert_eq!(error_text(&packed(&wrong[..0])), "not a snapshot archive: it has no meta.json");
 }
@@ -157,14 +157,14 @@ fn metadata_and_padding_are_limited_too() {
     let error = Archive::read(&packed(&[(META, &vec![b' '; (1 << 20) + 1])])).unwrap_err();
     assert_eq!(
         error,
-        ArchiveError::NotAnArchive("its meta.json has more than 1048576 bytes".into())
+        ArchiveError::NotAnArchive("its meta.json exceeds 1048576 bytes".into())
     );
     let limits = Limits { state: 1_000, unpacked: 2_000 };
     let error = verify::verify(&mut &packed(&[])[..], limits).unwrap_err();
     assert_eq!(error, ArchiveError::TooLarge(1_000));
 }
 
-/// A store with `count` values of 100 kB that compress almost a thousandfold.
+/// Builds a store with `count` values of 100 kB that compress almost a thousandfold.
 fn repetitive(count: u64) -> Store {
     let mut store = Store::default();
     for index in 1..=count {
@@ -234,7 +234,7 @@ fn rejects_archive_from_newer_release() {
     let read = Archive::read(&archive(&store)).unwrap();
     assert_eq!(read.restored().unwrap_err(), ArchiveError::Newer);
     assert_eq!(read.each_record(drop), Err(ArchiveError::Newer));
-    // Its rows need not be readable here.
+    // An archive in a newer format is reported as such even if its rows cannot be decoded.
     let state = rmp_serde::to_vec_named(&json!({"format": FORMAT + 1, "nodes": 7})).unwrap();
     let meta = json!({"Version": NATIVE_VERSION, "Size": state.len()}).to_string();
     let read = Archive::from_parts(meta.as_bytes(), state).unwrap();

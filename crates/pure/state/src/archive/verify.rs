@@ -52,7 +52,8 @@ pub(super) fn verify(packed: &mut dyn Read, limits: Limits) -> Result<ArchiveMet
 }
 
 impl Members {
-    /// Reads to the end of the tar stream. Files other than the three are rejected.
+    /// Reads to the end of the tar stream. Rejects files other than `meta.json`, `state.bin` and
+    /// `SHA256SUMS`.
     fn read(from: &mut impl Read, max_state: u64) -> Result<Self, ArchiveError> {
         let broken = |error: io::Error| ArchiveError::from_io(&error);
         let mut members = Self::default();
@@ -77,7 +78,7 @@ impl Members {
                 tar::copy(from, head.size, &mut checksum).map_err(broken)?;
             } else {
                 if head.size > MAX_METADATA_BYTES {
-                    let reason = format!("its {name} has more than {MAX_METADATA_BYTES} bytes");
+                    let reason = format!("its {name} exceeds {MAX_METADATA_BYTES} bytes");
                     return Err(ArchiveError::NotAnArchive(reason));
                 }
                 let mut content = Vec::new();
@@ -86,7 +87,7 @@ impl Members {
                 *(if name == META { &mut members.meta } else { &mut members.sums }) = content;
             }
             if members.checksums.insert(name, checksum).is_some() {
-                return Err(ArchiveError::NotAnArchive(format!("it has {name} twice")));
+                return Err(ArchiveError::NotAnArchive(format!("it contains {name} twice")));
             }
         }
         Ok(members)
@@ -104,7 +105,7 @@ impl Members {
             });
             match matches {
                 true => Ok(size),
-                false => Err(ArchiveError::Damaged(format!("{name} does not match its sum"))),
+                false => Err(ArchiveError::Damaged(format!("{name} does not match its checksum"))),
             }
         };
         verified_size(META)?;

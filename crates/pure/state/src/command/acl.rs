@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[allow(
     clippy::large_enum_variant,
-    reason = "commands are made, encoded and dropped one at a time"
+    reason = "commands are created, encoded and dropped one at a time"
 )]
 pub enum AclCommand {
     /// Writes a policy.

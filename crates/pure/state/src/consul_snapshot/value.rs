@@ -3,7 +3,7 @@
 
 use serde_json::{Map, Number, json};
 
-/// The input is not valid msgpack.
+/// The input is not valid msgpack or protobuf.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct InvalidMsgpack;
 
@@ -24,7 +24,7 @@ pub(crate) enum Value<'b> {
     Float(f64),
     Bytes(&'b [u8]),
     List(Vec<Self>),
-    /// Keys are strings, except in one kind of entry, which is not imported.
+    /// Map entries. Keys are strings, except in one kind of config entry that is not imported.
     Map(Vec<(&'b [u8], Self)>),
 }
 

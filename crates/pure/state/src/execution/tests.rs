@@ -137,7 +137,7 @@ fn execution_cost_scales_with_results() {
         apply(&mut store, json!({"PreparedQueryPut": {"query": query, "create": true}}));
         visits::of(|| assert_eq!(found(&store, &execution("shop")), ["a", "b"]))
     };
-    // Coordinates, nodes and templates are 600 rows.
+    // The unrelated coordinates, nodes and templates add 600 rows, which must not be visited.
     assert!(visited(200) < 200);
 }
 

@@ -17,14 +17,14 @@ use crate::{
 /// unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Affected {
-    /// The `exported-services` entry changed, so any export list may have.
+    /// `true` if the `exported-services` entry changed, which may change any peer's export list.
     pub list: bool,
     /// Lowercase names of services that appeared, disappeared, changed case, gained their first
     /// proxy or lost their last.
     pub relisted: BTreeSet<QualifiedName>,
     /// Lowercase names of services whose instances, nodes or checks changed.
     pub services: BTreeSet<QualifiedName>,
-    /// The services among them that gained or lost an instance.
+    /// The subset of [`Self::services`] that gained or lost an instance.
     pub regrouped: BTreeSet<QualifiedName>,
     /// The mesh gateways changed.
     pub gateways: bool,

@@ -41,7 +41,7 @@ pub(crate) fn queries_of_session(session: &Session) -> Key {
     Key::of(&[&session.partition, &fold(&session.id)])
 }
 
-/// The query that an index row by session points to.
+/// Converts a `prepared_queries_by_session` key to the query's key.
 pub(crate) fn query_of_session_index(index: &Key) -> Option<Key> {
     index.pick::<3>(&[0, 2])
 }

@@ -46,7 +46,7 @@ pub(crate) fn sessions_of_node(tenancy: &Tenancy, node: &str) -> Key {
     }
 }
 
-/// The session that an index row by node points to.
+/// Converts a `sessions_by_node` key to the session's key.
 pub(crate) fn session_of_node_index(index: &Key) -> Option<Key> {
     index.pick::<4>(&[0, 2, 3])
 }
@@ -56,7 +56,7 @@ pub(crate) fn sessions_of_check(scope: &Scope, node: &str, namespace: &str, id: 
     Key::of(&[&scope.partition, &fold(node), namespace, &fold(id)])
 }
 
-/// The session that an index row by check points to.
+/// Converts a `sessions_by_check` key to the session's key.
 pub(crate) fn session_of_check_index(index: &Key) -> Option<Key> {
     index.pick::<6>(&[0, 4, 5])
 }

@@ -26,7 +26,7 @@ pub(super) enum Token<'a> {
     Map(u32),
 }
 
-/// Bytes in memory, or a window onto a stream.
+/// Tokenizer over a byte slice or a buffered stream.
 pub(super) struct Tokens<'a> {
     window: Cow<'a, [u8]>,
     position: usize,
@@ -42,7 +42,7 @@ impl<'a> Tokens<'a> {
         Self { window: Cow::Owned(Vec::new()), position: 0, stream: Some(stream) }
     }
 
-    /// The marker of the next token, which is not consumed.
+    /// Returns the marker of the next token without consuming it.
     pub(super) fn peek(&mut self) -> Result<Marker, Error> {
         let [byte] = self.array()?;
         self.position -= 1;

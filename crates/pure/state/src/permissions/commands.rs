@@ -175,8 +175,8 @@ impl Store {
     }
 }
 
-/// An unchanged node needs no permission. A rename deletes the old node, so it requires
-/// `node:write` on both names.
+/// Returns the permissions for a registration. An unchanged node needs none. A rename deletes the
+/// old node, so it requires `node:write` on both names.
 fn to_register(registration: &Registration, store: &Store) -> Required {
     let Registration { scope, node, skip_node_update, service, checks } = registration;
     let mut required = Vec::new();

@@ -117,7 +117,7 @@ fn node_write_allows_deregistering_its_services_and_checks() {
         );
         assert!(!is_allowed(&["service shop"], &command, &store));
     }
-    assert!(!is_allowed(&["service web"], &deregister("", ""), &store), "the node itself");
+    assert!(!is_allowed(&["service web"], &deregister("", ""), &store), "deregistering the node requires node:write");
 }
 
 /// Returns `true` if a token with these rules may send the command.
@@ -126,7 +126,7 @@ fn is_allowed_by_rules(rules: &str, command: &Command, store: &Store) -> bool {
     command.requires(store).is_met(&Caller::ANONYMOUS, &|permission| authorizer.allows(permission))
 }
 
-/// acl/A-5, acl/A-6
+/// Covers acl/A-5 and acl/A-6.
 #[test]
 fn deleting_key_tree_requires_write_on_all_keys() {
     let (tenancy, key) = (Tenancy::default(), Str::from("a/"));
@@ -148,7 +148,7 @@ fn deleting_key_tree_requires_write_on_all_keys() {
     }
 }
 
-/// acl/A-58
+/// Covers acl/A-58.
 #[test]
 fn changing_namespace_acl_defaults_requires_acl_write() {
     let put = |acls: serde_json::Value| {

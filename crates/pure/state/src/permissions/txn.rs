@@ -49,7 +49,8 @@ pub(super) fn operation_permissions(operation: &TxnOperation, store: &Store) -> 
         | TxnOperation::Service(CatalogVerb::Get, ..)
         | TxnOperation::Check(CatalogVerb::Get, _) => Required::Nothing,
         TxnOperation::Node(CatalogVerb::Set | CatalogVerb::Cas, node) => {
-            // Every holder of the ID: an earlier operation can turn this one into a rename.
+            // Requires write access to every node that has this ID, because an earlier operation
+            // can turn this one into a rename.
             let scope = Scope::local(&node.partition);
             let others = crate::node_ids::other_nodes_with_id(store, &scope, node);
             let names = std::iter::once(&node.node).chain(others.iter().map(|other| &other.node));

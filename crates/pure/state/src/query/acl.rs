@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use super::{AclFilter, Filter, KeyListPolicy, StoreQuery};
 use crate::{Key, Reader, keys::acl_key};
 
-/// All policies, by name.
+/// All policies, sorted by name.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct PolicyList {
     pub tenancy: Tenancy,
@@ -94,7 +94,7 @@ impl StoreQuery for PolicyGetByName {
     }
 }
 
-/// Roles, by name.
+/// Roles, sorted by name.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct RoleList {
     pub tenancy: Tenancy,
@@ -397,7 +397,8 @@ pub struct TokenFilter {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExpandedToken {
     pub token: Arc<Token>,
-    /// Includes the policies of its roles, and those rendered from identities and templates.
+    /// Effective policies, including those of its roles and those rendered from identities and
+    /// templates.
     pub policies: Vec<Arc<Policy>>,
     pub roles: Vec<Arc<Role>>,
 }
@@ -406,7 +407,7 @@ pub struct ExpandedToken {
 trait AclObject: Sized {
     fn object_tenancy(&self) -> Tenancy;
 
-    /// A copy without secrets; `None` for a type that has none.
+    /// Returns a copy without secrets, or `None` for a type that has none.
     fn without_secrets(&self) -> Option<Self>;
 }
 

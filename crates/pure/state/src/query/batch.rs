@@ -39,7 +39,7 @@ macro_rules! tuple_query {
 tuple_query!(A 0, B 1);
 tuple_query!(A 0, B 1, C 2);
 
-/// Implements [`Query`] for a container of equal parts, with one result for each.
+/// Implements [`Query`] for a container of queries of one type, with one result for each.
 macro_rules! container_query {
     ($container:ident, $map:expr) => {
         impl<Q: Query> Query for $container<Q> {

@@ -125,7 +125,7 @@ impl StoreQuery for NodeServices {
 pub struct NodeServicesByNameOrId {
     pub scope: Scope,
     pub namespace: Str,
-    /// A name or an ID or an ID prefix of at least two characters.
+    /// A node name, an ID, or an ID prefix of at least two characters.
     pub node: Str,
 }
 

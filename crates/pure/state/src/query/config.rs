@@ -72,7 +72,8 @@ impl StoreQuery for ConfigEntryList {
     }
 }
 
-/// All `service-intentions` entries. An intention is visible from either of its ends.
+/// All `service-intentions` entries. An intention is visible to callers who may read its source or
+/// its destination.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct IntentionList {
     pub tenancy: Tenancy,
@@ -181,7 +182,7 @@ impl StoreQuery for ExportedToPeer {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ServiceExportList {
     pub tenancy: Tenancy,
-    /// A name prefix; with `is_exact` the full name.
+    /// A name prefix, or the full name if `is_exact` is set.
     pub name: Str,
     pub is_exact: bool,
 }
@@ -276,7 +277,8 @@ impl Reader<'_> {
         rows.filter(|row| row.kind() == kind).cloned().collect()
     }
 
-    /// The `service-intentions` entries that can match these destinations, without duplicates.
+    /// Returns the `service-intentions` entries that can match these destinations, without
+    /// duplicates.
     pub(super) fn intentions_to(&self, services: &[Service]) -> Vec<Arc<ConfigEntry>> {
         let mut keys = BTreeSet::new();
         for Service { name, tenancy } in services {

@@ -18,7 +18,8 @@ pub struct Filter<Q: StoreQuery> {
 }
 
 impl<Q: StoreQuery> Filter<Q> {
-    /// No filtering: the query's required permissions cover the entire result.
+    /// Creates a filter that changes nothing, for a query whose required permissions cover the
+    /// entire result.
     pub(super) fn none() -> Self {
         Self { apply: None, keeps_all: |_, _| false }
     }
@@ -39,7 +40,7 @@ impl<Q: StoreQuery> Filter<Q> {
         }
     }
 
-    /// The same filter for a query that wraps `Q`; `apply` must delegate to it.
+    /// Adapts the filter to a query that wraps `Q`. `apply` must delegate to this filter.
     pub(super) fn wrapped<W: StoreQuery<Rows = Q::Rows>>(self, apply: Apply<W>) -> Filter<W> {
         Filter { apply: self.apply.and(Some(apply)), keeps_all: self.keeps_all }
     }
@@ -55,7 +56,7 @@ impl<Q: StoreQuery> Filter<Q> {
         }
     }
 
-    /// True only if [`Self::apply`] would certainly change nothing.
+    /// Returns `true` only if [`Self::apply`] would certainly change nothing.
     pub(super) fn keeps_all(&self, rows: &Q::Rows, authorizer: &Authorizer) -> bool {
         (self.keeps_all)(rows, authorizer)
     }
@@ -69,7 +70,8 @@ pub struct AclFilter<'r> {
 }
 
 impl<'r> AclFilter<'r> {
-    /// `None` if the reader is unrestricted.
+    /// Creates a filter from the reader's permissions, or returns `None` if the reader is
+    /// unrestricted.
     pub(super) fn of(reader: &'r Reader<'r>) -> Option<Self> {
         Some(Self { reader, authorizer: reader.authorizer? })
     }

@@ -111,7 +111,7 @@ const SERVICE: &str = "service";
 const DESTINATION: &str = "destination";
 
 impl Reader<'_> {
-    /// The services behind a gateway, sorted by name and port.
+    /// Returns the services linked to a gateway, sorted by name and port.
     pub(super) fn gateway_services(&self, tenancy: &Tenancy, gateway: &str) -> Vec<GatewayService> {
         let kinds = [INGRESS_GATEWAY, TERMINATING_GATEWAY];
         let entries = kinds.into_iter().filter_map(|kind| self.entry(tenancy, kind, gateway));
@@ -161,7 +161,8 @@ impl Reader<'_> {
         if is_external(self, service) { DESTINATION } else { "" }
     }
 
-    /// The instances of a service. A mesh lookup includes the terminating gateways in front of it.
+    /// Returns the instances of a service. A mesh lookup includes the terminating gateways in front
+    /// of it.
     pub(super) fn instances_with_gateways(&self, query: &ServiceQuery) -> Vec<CheckServiceNode> {
         let mut found = self.service_instances(query);
         if query.connect && query.scope.is_local() {
@@ -172,7 +173,7 @@ impl Reader<'_> {
         found
     }
 
-    /// The instances of all gateways of a kind that route to a service.
+    /// Returns the instances of all gateways of a kind that route to a service.
     pub(super) fn gateways_to(
         &self,
         kind: &str,
@@ -205,7 +206,7 @@ impl Reader<'_> {
     }
 }
 
-/// The entries of a kind in all namespaces of a partition.
+/// Returns the entries of a kind in all namespaces of a partition.
 fn entries_in_partition(reader: &Reader<'_>, partition: &str, kind: &str) -> Vec<Arc<ConfigEntry>> {
     let namespaces = reader.namespaces(partition).into_iter();
     let tenancies = namespaces.map(|namespace| Tenancy {
@@ -240,8 +241,8 @@ fn expand_wildcard(reader: &Reader<'_>, wildcard: &GatewayService) -> Vec<Gatewa
     .collect()
 }
 
-/// An ingress wildcard matches services in the mesh; a terminating one matches services with an
-/// instance outside it.
+/// Returns `true` if a gateway's wildcard matches the service. An ingress wildcard matches services
+/// in the mesh; a terminating one matches services with an instance outside it.
 fn matches_wildcard(reader: &Reader<'_>, gateway_kind: &str, service: &ServiceId) -> bool {
     let ServiceId { tenancy, name } = service;
     if &**name == CONSUL {

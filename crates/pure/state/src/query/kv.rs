@@ -72,7 +72,7 @@ impl StoreQuery for KvList {
 pub struct KvListKeys {
     pub tenancy: Tenancy,
     pub prefix: Str,
-    /// Ends a folder name; empty for a flat list.
+    /// Separator that ends a folder name; empty for a flat list.
     pub separator: Str,
 }
 
@@ -105,8 +105,8 @@ fn list_permission(key_list: KeyListPolicy, tenancy: &Tenancy, prefix: &Str) -> 
     }
 }
 
-/// Keys of one folder that are skipped one by one before seeking past it. A seek costs about this
-/// many steps.
+/// Maximum number of keys in one folder that are skipped one by one before seeking past the folder.
+/// A seek costs about this many steps.
 const MAX_STEPS_BEFORE_SEEK: usize = 20;
 
 /// A key or a folder in a listing.
@@ -123,7 +123,7 @@ fn keys(reader: &Reader<'_>, tenancy: &Tenancy, prefix: &str) -> Vec<Arc<KvEntry
     rows.into_iter().map(|(_, row)| row.clone()).collect()
 }
 
-/// Keys and folders directly below `prefix`, in key order.
+/// Returns the keys and folders directly below `prefix`, in key order.
 fn listing(
     reader: &Reader<'_>,
     tenancy: &Tenancy,
@@ -168,7 +168,7 @@ fn listed(entries: Vec<Arc<KvEntry>>, prefix: &str, separator: &str) -> Vec<KvLi
     listed
 }
 
-/// The key up to and including the first separator after the prefix.
+/// Returns the key up to and including the first separator after the prefix.
 fn folder<'k>(key: &'k str, prefix: &str, separator: &str) -> Option<&'k str> {
     let at = key.get(prefix.len()..)?.find(separator).filter(|_| !separator.is_empty())?;
     key.get(..prefix.len() + at + separator.len())

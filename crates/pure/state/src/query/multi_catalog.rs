@@ -17,7 +17,8 @@ use crate::Reader;
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct CatalogDump {
     pub partition: Str,
-    /// One peer; empty for the local catalog and those of all peers.
+    /// Name of the peer whose catalog is read. If empty, the local catalog and those of all peers
+    /// are read.
     pub peer: Str,
     pub namespace: Str,
     pub tables: CatalogTables,
@@ -168,7 +169,8 @@ impl CatalogRows {
     }
 }
 
-/// Not filtered: reading imported services does not require `peering:read`.
+/// Returns the names of a partition's peers. They are not filtered, because reading imported
+/// services does not require `peering:read`.
 fn peer_names(reader: &Reader<'_>, partition: &str) -> impl Iterator<Item = Str> {
     reader.peerings(partition).into_iter().map(|row| row.peering.name.clone())
 }

@@ -24,7 +24,7 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct PeeringGet {
     pub partition: Str,
-    /// Case-insensitive.
+    /// Peering name, case-insensitive.
     pub name: Str,
 }
 
@@ -229,12 +229,12 @@ impl Reader<'_> {
 
 /// Untracked reads for leader tasks. They include secrets that no API returns.
 impl Store {
-    /// The CA, including its private key.
+    /// Returns the CA, including its private key.
     pub fn ca_state(&self) -> Option<Arc<CaState>> {
         self.ca.get(&Key::of(&[])).cloned()
     }
 
-    /// The index of the last CA write; 0 without a CA.
+    /// Returns the index of the last CA write, or 0 if there is no CA.
     pub fn ca_index(&self) -> u64 {
         self.ca.index_of(&Key::of(&[]))
     }
@@ -244,7 +244,7 @@ impl Store {
         !self.peerings.rows.is_empty() || crate::peering_tombstones::all(self).next().is_some()
     }
 
-    /// Every peering of every partition.
+    /// Returns the peerings of all partitions.
     pub fn all_peerings(&self) -> Vec<Arc<StoredPeering>> {
         self.peerings.rows.values().map(|row| row.value.clone()).collect()
     }
@@ -254,7 +254,7 @@ impl Store {
         self.peerings.get(self.peerings_by_id.get(&Key::of(&[id]))?).cloned()
     }
 
-    /// The services imported from a peer, excluding proxies and gateways.
+    /// Returns the services imported from a peer, excluding proxies and gateways.
     pub fn imported_from(&self, partition: &str, peer: &str) -> BTreeSet<QualifiedName> {
         let prefix = scope_prefix(&Scope::peer(partition, peer));
         let typical = self.services.range(&prefix).filter(|(_, row)| row.value.kind.is_empty());
@@ -266,7 +266,6 @@ impl Store {
             .collect()
     }
 
-    /// A peering's secrets.
     pub fn peering_secrets(&self, id: &str) -> Option<Arc<PeeringSecrets>> {
         self.secrets.get(&Key::of(&[id])).cloned()
     }

@@ -1,4 +1,4 @@
-//! Lookups of prepared query definitions. Running one is [`crate::Execution`].
+//! Lookups of prepared query definitions. See [`crate::Execution`] for executing one.
 
 use std::sync::Arc;
 
@@ -208,7 +208,7 @@ impl Reader<'_> {
     }
 }
 
-/// The ID of the template whose name is the longest prefix of `name`.
+/// Returns the ID of the template whose name is the longest prefix of `name`.
 fn template_for(reader: &Reader<'_>, partition: &str, name: &str) -> Option<Arc<Str>> {
     let templates = &reader.store.prepared_query_templates;
     // Any new template could become the longest match.
@@ -236,7 +236,7 @@ impl Store {
         self.prepared_queries.get(&query_key(partition, id)).is_some()
     }
 
-    /// The token stored in the query that `name` resolves to, if any.
+    /// Returns the token stored in the query that `name` resolves to, if any.
     pub fn prepared_query_token(&self, partition: &str, name: &str) -> Option<Secret<String>> {
         let query = Reader::new(self).resolve_prepared_query(partition, name).ok()?;
         Some(query.token.clone()).filter(|token| !token.expose().is_empty())

@@ -38,7 +38,7 @@ impl StoreQuery for PartitionGet {
     }
 }
 
-/// All partitions, by name.
+/// All partitions, sorted by name.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct PartitionList;
 
@@ -90,7 +90,7 @@ impl StoreQuery for NamespaceGet {
     }
 }
 
-/// All namespaces of a partition, by name.
+/// All namespaces of a partition, sorted by name.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct NamespaceList {
     pub partition: Str,

@@ -101,7 +101,7 @@ fn is_check_service_visible(check: &HealthCheck, scope: &Scope, authorizer: &Aut
         || authorizer.can_read_service(scope, &check.namespace, &check.service_name)
 }
 
-/// The permission to read one named resource.
+/// Returns the permission to read one named resource.
 pub(super) fn read_permission(
     resource: Resource,
     partition: &Str,

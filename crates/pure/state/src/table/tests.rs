@@ -35,7 +35,7 @@ fn change(table: &mut Table<u64>, index: u64, change: &Change) {
     }
 }
 
-/// Reference implementation of [`Table::newest_below`], without blocks.
+/// Reference implementation of `max_index_below`, without blocks.
 fn newest(table: &Table<u64>, prefix: &Key) -> u64 {
     let rows = table.rows.iter().map(|(key, row)| (key, row.index));
     let tombstones = table.tombstones.iter().map(|(key, index)| (key, *index));

@@ -19,7 +19,7 @@ fn data() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data")
 }
 
-/// `release-<major>.<minor>`
+/// Returns the fixture directory of this release, `release-<major>.<minor>`.
 fn this_release() -> PathBuf {
     let version = [env!("CARGO_PKG_VERSION_MAJOR"), env!("CARGO_PKG_VERSION_MINOR")].join(".");
     data().join(format!("release-{version}"))

@@ -9,7 +9,7 @@ pub(crate) const SECRET: &str = "hunter2";
 const ID: &str = "1b7d6ac2-94b3-4a35-9b34-2a2b2ff9f0c1";
 pub(crate) const SESSION: &str = "6d1f0b52-8c3e-4a17-9d40-5e6f7a8b9c0d";
 const POLICY: &str = "8d7c6b5a-4938-4271-a06f-5e4d3c2b1a0f";
-/// The index at which the samples begin the stream.
+/// Import epoch: the index at which the `ImportBegin` sample is applied.
 const EPOCH: u64 = 18;
 
 pub(crate) fn tenancy() -> Value {
@@ -75,7 +75,7 @@ fn ca() -> Value {
     })
 }
 
-/// The same CA after a root rotation.
+/// Returns the sample CA after a root rotation.
 fn replaced_ca() -> Value {
     let mut ca = ca();
     let mut next = ca["roots"][0].clone();

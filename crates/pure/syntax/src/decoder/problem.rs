@@ -68,8 +68,8 @@ impl Problem {
         Self::Kind { path: path.to_owned(), expected, got: got.into() }
     }
 
-    /// Creates a mismatch for a value that is not a valid `N`. Numbers are quoted, since they
-    /// cannot be secrets.
+    /// Creates a type mismatch for a value that is not a valid `N`. A numeric value is included in
+    /// the message, since it cannot be a secret.
     pub(crate) fn number<N: FromStr>(path: &str, value: &Value) -> Self {
         match (Self::kind(path, describe_number::<N>(), value), value) {
             (Self::Kind { path, expected, .. }, Value::Number(number)) => {

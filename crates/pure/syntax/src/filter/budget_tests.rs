@@ -1,4 +1,4 @@
-//! The work of a filter is bounded, and an exhausted budget is never a match.
+//! Tests that filter evaluation is bounded, and that exhausting the budget never produces a match.
 
 use serde_json::json;
 

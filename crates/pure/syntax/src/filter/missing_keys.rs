@@ -13,8 +13,9 @@ use super::{
 use crate::pattern::Budget;
 
 impl Filter {
-    /// In a top-level map of strings, a missing key satisfies no comparison that the empty string
-    /// would fail. The result never accepts a row that `self` rejects.
+    /// Returns a stricter filter in which a key missing from a top-level map of strings satisfies a
+    /// comparison only if the empty string would too. The result never accepts a row that `self`
+    /// rejects.
     #[must_use]
     pub fn requiring_matched_keys(mut self) -> Self {
         self.predicate = self.predicate.map(|predicate| restrict(predicate, true));
@@ -24,8 +25,9 @@ impl Filter {
 
 /// Adds key presence guards to a predicate.
 ///
-/// `positive` means that it is under an even number of `not`s. In that case a false result narrows
-/// the whole expression; otherwise a true result does.
+/// `positive` is `true` if the predicate is under an even number of `not`s. A guard must only make
+/// the whole expression stricter, so it forces a positive predicate to false and a negated one to
+/// true.
 fn restrict(predicate: Predicate, positive: bool) -> Predicate {
     let restrict_all = |predicates: Vec<Predicate>| -> Vec<Predicate> {
         predicates.into_iter().map(|predicate| restrict(predicate, positive)).collect()

@@ -28,7 +28,7 @@ pub(super) fn parse(text: &str) -> Result<Expression, Problem> {
     }
     let word = rest.split_whitespace().next().unwrap_or_default();
     Err(parser.scanner.error(format!(
-        "unexpected {word:?}: quote a value that is more than a word or number, and join with and, or"
+        "unexpected {word:?}: quote values that are not a single word or number, and combine conditions with \"and\" or \"or\""
     )))
 }
 
@@ -89,7 +89,7 @@ impl Parser<'_> {
         let expression = self.nested(Self::disjunction)?;
         self.scanner.skip_whitespace();
         if !self.scanner.eat(")") {
-            return Err(self.scanner.error("closing parenthesis expected"));
+            return Err(self.scanner.error("expected a closing parenthesis"));
         }
         Ok(expression)
     }
@@ -111,13 +111,14 @@ impl Parser<'_> {
         let negated = self.scanner.words_then_whitespace(&["not", "in"]);
         if !negated && !self.scanner.words_then_whitespace(&["in"]) {
             return Err(self.scanner.error(
-                "operator expected: ==, !=, in, contains, matches, is empty, or one with not",
+                "expected an operator: ==, !=, in, contains, matches, is empty, or a negated \
+                 form",
             ));
         }
         let operator = Operator { verb: Verb::In, negated };
         match self.selector()? {
             Some(selector) => Ok(Expression::Match(Match { selector, operator, value })),
-            None => Err(self.scanner.error("name of a field expected")),
+            None => Err(self.scanner.error("expected a field name")),
         }
     }
 
@@ -152,7 +153,7 @@ impl Parser<'_> {
             return Ok(number.to_owned());
         }
         let string = self.scanner.string()?;
-        string.ok_or_else(|| self.scanner.error("a field's name or a value expected"))
+        string.ok_or_else(|| self.scanner.error("expected a field name or a value"))
     }
 
     /// Parses `Name.name["any key"]`. Returns `None` if no identifier follows.
@@ -171,10 +172,10 @@ impl Parser<'_> {
             } else if lookahead.eat("[") {
                 lookahead.skip_whitespace();
                 let key = lookahead.string()?;
-                names.push(key.ok_or_else(|| lookahead.error("string expected as a map's key"))?);
+                names.push(key.ok_or_else(|| lookahead.error("expected a quoted map key"))?);
                 lookahead.skip_whitespace();
                 if !lookahead.eat("]") {
-                    return Err(lookahead.error("closing bracket expected"));
+                    return Err(lookahead.error("expected a closing bracket"));
                 }
             } else {
                 return Ok(Some(names));

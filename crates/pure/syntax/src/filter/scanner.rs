@@ -100,7 +100,7 @@ impl<'a> Scanner<'a> {
         };
         let contents = self.rest.get(1..).unwrap_or_default();
         let Some((contents, after)) = contents.split_once(quote) else {
-            return Err(self.error("string without a closing quote"));
+            return Err(self.error("unterminated string"));
         };
         let text = if quote == '"' {
             let message = "invalid string: it contains a newline or an unknown escape; use backticks for \

@@ -170,26 +170,26 @@ fn respects_precedence_and_parentheses() {
 fn reports_syntax_errors() {
     let word = |column: usize, word: &str| {
         format!(
-            "at character {column}: unexpected {word:?}: quote a value that is more than a word or \
-             number, and join with and, or"
+            "at character {column}: unexpected {word:?}: quote values that are not a single \
+             word or number, and combine conditions with \"and\" or \"or\""
         )
     };
-    let operator = "operator expected: ==, !=, in, contains, matches, is empty, or one with not";
+    let operator = "expected an operator: ==, !=, in, contains, matches, is empty, or a negated form";
     for (text, expected) in [
         ("Node == invalid-value", word(16, "-value")),
         ("(Node == a)or(Node == b)", word(12, "or(Node")),
         ("Node == a Node == b", word(11, "Node")),
-        (" ", "at character 2: a field's name or a value expected".to_owned()),
-        ("Node == ", "at character 9: a field's name or a value expected".to_owned()),
+        (" ", "at character 2: expected a field name or a value".to_owned()),
+        ("Node == ", "at character 9: expected a field name or a value".to_owned()),
         ("Node", format!("at character 5: {operator}")),
         ("Node = a", format!("at character 5: {operator}")),
-        ("é in Tags", "at character 1: a field's name or a value expected".to_owned()),
-        ("é == a", "at character 1: a field's name or a value expected".to_owned()),
-        ("(Node == a", "at character 11: closing parenthesis expected".to_owned()),
-        ("a in 7", "at character 6: name of a field expected".to_owned()),
-        ("Meta[a] == 1", "at character 6: string expected as a map's key".to_owned()),
-        ("Meta[`a` == 1", "at character 10: closing bracket expected".to_owned()),
-        (r#"Node == "a"#, "at character 9: string without a closing quote".to_owned()),
+        ("é in Tags", "at character 1: expected a field name or a value".to_owned()),
+        ("é == a", "at character 1: expected a field name or a value".to_owned()),
+        ("(Node == a", "at character 11: expected a closing parenthesis".to_owned()),
+        ("a in 7", "at character 6: expected a field name".to_owned()),
+        ("Meta[a] == 1", "at character 6: expected a quoted map key".to_owned()),
+        ("Meta[`a` == 1", "at character 10: expected a closing bracket".to_owned()),
+        (r#"Node == "a"#, "at character 9: unterminated string".to_owned()),
         (
             "Port == 007",
             "at character 9: invalid number 007: put it in quotes if it is text".to_owned(),
@@ -342,10 +342,10 @@ proptest! {
     #[test]
     fn quoted_values_round_trip(text in "[^`\r]*") {
         let row = json!({ "Node": text });
-        let filter = Filter::new(&format!("Node == `{text}`"), &ROW).expect("an expression");
+        let filter = Filter::new(&format!("Node == `{text}`"), &ROW).expect("expression should be valid");
         prop_assert!(filter.matches(&row));
         let escaped: String = text.chars().map(|c| format!("\\U{:08x}", u32::from(c))).collect();
-        let filter = Filter::new(&format!("Node == \"{escaped}\""), &ROW).expect("an expression");
+        let filter = Filter::new(&format!("Node == \"{escaped}\""), &ROW).expect("expression should be valid");
         prop_assert!(filter.matches(&row));
     }
 
@@ -353,8 +353,8 @@ proptest! {
     fn not_inverts_result(port: i64, operand: i64, name in "[a-c]{0,3}") {
         let row = json!({ "Port": port, "Node": name });
         let text = format!("(Port == {operand} or Node contains a)");
-        let plain = Filter::new(&text, &ROW).expect("an expression").matches(&row);
-        let negated = Filter::new(&format!("not {text}"), &ROW).expect("an expression");
+        let plain = Filter::new(&text, &ROW).expect("expression should be valid").matches(&row);
+        let negated = Filter::new(&format!("not {text}"), &ROW).expect("expression should be valid");
         prop_assert_eq!(negated.matches(&row), !plain);
         prop_assert_eq!(plain, port == operand || name.contains('a'));
     }

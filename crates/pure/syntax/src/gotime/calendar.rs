@@ -11,12 +11,12 @@ pub(super) const LAST_SECOND: i64 = 253_402_300_799;
 
 const EPOCH_JULIAN_DAY: i64 = UtcDateTime::UNIX_EPOCH.to_julian_day() as i64;
 
-/// The date `days` after 1970-01-01, which must lie within the years 0 to 9999.
+/// Returns the date that is `days` after 1970-01-01. It must lie within the years 0 to 9999.
 pub(super) fn from_days(days: i64) -> Date {
     Date::from_julian_day((days + EPOCH_JULIAN_DAY) as i32).unwrap_or(Date::MAX)
 }
 
-/// The number of days from 1970-01-01 to `date`.
+/// Returns the number of days from 1970-01-01 to `date`.
 pub(super) fn to_days(date: Date) -> i64 {
     i64::from(date.to_julian_day()) - EPOCH_JULIAN_DAY
 }

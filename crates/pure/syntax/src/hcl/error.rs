@@ -9,16 +9,17 @@ pub struct HclError {
     /// One-based column, in characters.
     pub column: usize,
     pub message: String,
-    /// The class of the error, for callers that present some classes differently.
+    /// The kind of error, for callers that handle some kinds specially.
     pub kind: HclErrorKind,
 }
 
-/// The errors that callers tell apart.
+/// The kinds of syntax error that callers need to distinguish.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HclErrorKind {
     /// A token where a value was expected, which may be a string without quotes.
     NotAValue,
-    /// A character that only looks like HCL, such as a typographic quote. The message has advice.
+    /// A character that resembles valid syntax, such as a typographic quote. The message suggests
+    /// the replacement.
     LookalikeCharacter,
     /// A second assignment to one key. The message includes its position.
     DuplicateArgument,

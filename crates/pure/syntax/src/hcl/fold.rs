@@ -32,7 +32,7 @@ pub(super) fn add(object: &mut Map<String, Value>, item: Item) -> Result<(), Hcl
             }
             let key = entry.key();
             Err(item.position.error(format!(
-                "key '{key}' is given both as a single value and as a list or block: keep one"
+                "key '{key}' is set both as a single value and as a list or block: remove one"
             )))
         }
     }

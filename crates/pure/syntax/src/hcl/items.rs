@@ -11,8 +11,8 @@ use std::sync::Arc;
 
 use super::{HclError, Position};
 
-/// Maximum number of keys of one item. JSON objects nested deeper are not flattened, which bounds
-/// the memory that repeating their keys takes.
+/// Maximum number of keys of one item. JSON objects that are nested deeper are not flattened, which
+/// bounds the memory used by repeating their keys.
 const MAX_KEYS: usize = 8;
 
 /// `key = value`, or `key "label" … { … }`.
@@ -32,9 +32,9 @@ pub enum Node {
     Text(String),
     /// A boolean or a float.
     Other,
-    /// `{ … }`
+    /// A block: `{ … }`.
     Block(Vec<Item>),
-    /// `[ … ]`
+    /// A list: `[ … ]`.
     List(Vec<Self>),
 }
 
@@ -43,9 +43,11 @@ pub enum Node {
 pub struct Document {
     /// The items at the top level, in order.
     pub items: Vec<Item>,
-    /// The first unambiguous error, which is grounds for rejecting a new document.
+    /// The first error that leaves the document's meaning clear. A new document with such an error
+    /// is rejected, while a stored one still loads.
     pub defect: Option<HclError>,
-    /// The first unambiguous construct that HCL itself rejects.
+    /// The first construct that has a clear meaning and is accepted here, but that HashiCorp's HCL
+    /// parser rejects.
     pub extension: Option<HclError>,
     /// The first syntax error that HCL's JSON parser tolerates by skipping part of the text.
     pub skipped: Option<HclError>,
@@ -81,7 +83,7 @@ pub fn parse(text: &str) -> Result<Document, HclError> {
 }
 
 fn too_many_keys(position: Position) -> HclError {
-    position.error(format!("more than {MAX_KEYS} keys and labels in a row"))
+    position.error(format!("more than {MAX_KEYS} consecutive keys and labels"))
 }
 
 fn too_deep(position: Position) -> HclError {

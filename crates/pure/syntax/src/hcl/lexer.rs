@@ -111,7 +111,7 @@ fn starts_identifier(c: char) -> bool {
 fn illegal_char_message(c: char, position: Position) -> HclError {
     let advice = match c {
         '\0' => return position.error("unexpected null character (0x00)"),
-        '\u{a0}' => "illegal char: a no-break space; write an ordinary one",
+        '\u{a0}' => "illegal char: no-break space; use a regular space",
         '“' => "illegal char: “ is a typographic quote; write \"",
         '”' => "illegal char: ” is a typographic quote; write \"",
         '„' => "illegal char: „ is a typographic quote; write \"",

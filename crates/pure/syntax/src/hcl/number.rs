@@ -59,7 +59,7 @@ fn integer(negative: bool, digits: &str, radix: u32, illegal: &str) -> Result<Ki
     magnitude
         .and_then(|magnitude| signed(negative, magnitude))
         .map(|value| Kind::Integer(value.into()))
-        .ok_or_else(|| "number out of range: at most 63 bits and a sign".to_owned())
+        .ok_or_else(|| "number out of range: it must fit in a signed 64-bit integer".to_owned())
 }
 
 fn float(text: &str) -> Option<Kind> {

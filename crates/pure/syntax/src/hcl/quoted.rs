@@ -37,7 +37,7 @@ pub(super) fn read(cursor: &mut Cursor<'_>) -> Result<String, HclError> {
         }
         bytes.extend_from_slice(cursor.since(rest).as_bytes());
     }
-    String::from_utf8(bytes).map_err(|_| start.error("escapes in this string make no valid UTF-8"))
+    String::from_utf8(bytes).map_err(|_| start.error("the escapes in this string do not form valid UTF-8"))
 }
 
 /// Decodes the escape after a backslash and appends it to `bytes`.

@@ -66,7 +66,7 @@ fn repeated_key_replaces_scalars_and_extends_lists() {
     assert_eq!(value("a = 1\na = 2"), json!({ "a": 2 }));
     assert_eq!(value("a = [1]\na = [2]"), json!({ "a": [1, 2] }));
     assert_eq!(value("a { x = 1 }\na = [{ y = 2 }]"), json!({ "a": [{ "x": 1 }, { "y": 2 }] }));
-    let mixed = "key 'a' is given both as a single value and as a list or block: keep one";
+    let mixed = "key 'a' is set both as a single value and as a list or block: remove one";
     assert_eq!(message("a = 1\na {}"), format!("At 2:3: {mixed}"));
     assert_eq!(message("a {}\na = 1"), format!("At 2:3: {mixed}"));
 }
@@ -113,10 +113,10 @@ fn numbers() {
     for (text, expected) in [
         ("0x", "illegal hexadecimal number"),
         ("089", "illegal octal number"),
-        ("10s", "text needs quotes: a = \"10s\""),
-        ("1.2.3", "text needs quotes: a = \"1.2.3\""),
+        ("10s", "string must be quoted: a = \"10s\""),
+        ("1.2.3", "string must be quoted: a = \"1.2.3\""),
         ("1e999", "illegal number 1e999: quote it if it has a unit"),
-        ("9223372036854775808", "number out of range: at most 63 bits and a sign"),
+        ("9223372036854775808", "number out of range: it must fit in a signed 64-bit integer"),
     ] {
         assert_eq!(message(&format!("a = {text}")), format!("At 1:5: {expected}"), "{text}");
     }
@@ -146,7 +146,7 @@ fn strings_and_their_escapes() {
         let expected = format!("At 1:{column}: illegal char escape");
         assert_eq!(message(&format!("a = {text}")), expected, "{text}");
     }
-    let invalid = "At 1:5: escapes in this string make no valid UTF-8";
+    let invalid = "At 1:5: the escapes in this string do not form valid UTF-8";
     assert_eq!(message(r#"a = "\x80""#), invalid);
 }
 
@@ -193,17 +193,17 @@ fn errors_match_upstream_message_and_position() {
             "\"${\n}\"",
             "At 2:3: key '\"${\\n}\"' expected start of object ('{') or assignment ('=')",
         ),
-        ("a = b", "At 1:5: text needs quotes: a = \"b\""),
+        ("a = b", "At 1:5: string must be quoted: a = \"b\""),
         ("a = +1", "At 1:5: Unknown token: 1:5 ADD +"),
         ("a =", "At 1:4: value expected after '=', got: EOF"),
         ("a { b = }", "At 1:9: Unknown token: 1:9 RBRACE }"),
         ("a {\n", "At 2:1: object expected closing RBRACE got: EOF"),
         ("a = [1 2]", "At 1:8: error parsing list, expected comma or list end, got: NUMBER"),
-        ("a = [b]", "At 1:6: text needs quotes: \"b\""),
+        ("a = [b]", "At 1:6: string must be quoted: \"b\""),
         ("a = [", "At 1:6: unexpected token while parsing list: EOF"),
         ("a = 1; b = 2", "At 1:6: illegal char"),
         ("a = “b”", "At 1:5: illegal char: “ is a typographic quote; write \""),
-        ("a\u{a0}= 1", "At 1:2: illegal char: a no-break space; write an ordinary one"),
+        ("a\u{a0}= 1", "At 1:2: illegal char: no-break space; use a regular space"),
         ("é = 1\n\0", "At 2:1: unexpected null character (0x00)"),
         ("\u{feff}a = 1", "At 1:1: illegal char"),
         ("/a", "At 1:1: expected '/' for comment"),

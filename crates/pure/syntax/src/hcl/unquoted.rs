@@ -1,4 +1,4 @@
-//! Better errors for unquoted strings, the most common mistake in HCL.
+//! Error hints for unquoted strings, a common mistake in HCL.
 
 use super::{HclError, HclErrorKind};
 
@@ -26,9 +26,9 @@ pub(super) fn explain(text: &str, error: HclError) -> HclError {
         Some(before) => {
             let key = before.trim_end();
             let key = key.rsplit([' ', '\t', ',', '{']).next().unwrap_or_default();
-            format!("text needs quotes: {key} = \"{word}\"")
+            format!("string must be quoted: {key} = \"{word}\"")
         }
-        None if before.ends_with(['[', ',']) => format!("text needs quotes: \"{word}\""),
+        None if before.ends_with(['[', ',']) => format!("string must be quoted: \"{word}\""),
         None => return error,
     };
     HclError { message, ..error }
@@ -41,15 +41,15 @@ mod tests {
     #[test]
     fn suggests_quoting_bare_values() {
         for (text, expected) in [
-            ("service {\n  name = web\n}", "At 2:10: text needs quotes: name = \"web\""),
+            ("service {\n  name = web\n}", "At 2:10: string must be quoted: name = \"web\""),
             (
                 "data_dir = /opt/consul # here",
-                "At 1:12: text needs quotes: data_dir = \"/opt/consul\"",
+                "At 1:12: string must be quoted: data_dir = \"/opt/consul\"",
             ),
-            ("bind_addr=10.0.0.1", "At 1:11: text needs quotes: bind_addr = \"10.0.0.1\""),
-            ("check { ttl = 10s }", "At 1:15: text needs quotes: ttl = \"10s\""),
-            ("retry_join = [10.0.0.1, \"b\"]", "At 1:15: text needs quotes: \"10.0.0.1\""),
-            ("tags = [\"a\", b]", "At 1:14: text needs quotes: \"b\""),
+            ("bind_addr=10.0.0.1", "At 1:11: string must be quoted: bind_addr = \"10.0.0.1\""),
+            ("check { ttl = 10s }", "At 1:15: string must be quoted: ttl = \"10s\""),
+            ("retry_join = [10.0.0.1, \"b\"]", "At 1:15: string must be quoted: \"10.0.0.1\""),
+            ("tags = [\"a\", b]", "At 1:14: string must be quoted: \"b\""),
             ("a = “b”", "At 1:5: illegal char: “ is a typographic quote; write \""),
             ("a = +1", "At 1:5: Unknown token: 1:5 ADD +"),
         ] {

@@ -39,14 +39,14 @@ impl<'t, 'n> Parser<'t, 'n> {
                 return Ok(output);
             } else {
                 let Some(ch) = self.next_char() else {
-                    return if in_quotes { Err(self.unexpected("a quote")) } else { Ok(output) };
+                    return if in_quotes { Err(self.unexpected("a closing quote")) } else { Ok(output) };
                 };
                 output.push(match ch {
                     '\\' if in_quotes => match self.next_char() {
                         Some('n') => '\n',
                         Some('t') => '\t',
                         Some(other) => other,
-                        None => return Err(self.unexpected("a quote")),
+                        None => return Err(self.unexpected("a closing quote")),
                     },
                     ch => ch,
                 });
@@ -166,7 +166,7 @@ impl<'t, 'n> Parser<'t, 'n> {
 
     fn unexpected(&self, expected: &'static str) -> Problem {
         let next = self.rest.chars().next();
-        let found = next.map_or_else(|| "the end".to_owned(), |ch| format!("{ch:?}"));
+        let found = next.map_or_else(|| "end of input".to_owned(), |ch| format!("{ch:?}"));
         Problem::Unexpected { expected, found: found.replace('\'', "\"") }
     }
 }
@@ -190,11 +190,11 @@ fn apply_operator(operator: &str, left: &Value, right: &Value) -> Result<Value, 
         (">", Number(left), Number(right)) => Ok(Bool(left > right)),
         ("<=", Number(left), Number(right)) => Ok(Bool(left <= right)),
         (">=", Number(left), Number(right)) => Ok(Bool(left >= right)),
-        ("+", ..) => arithmetic(i64::checked_add, "a sum"),
-        ("-", ..) => arithmetic(i64::checked_sub, "a difference"),
-        ("*", ..) => arithmetic(i64::checked_mul, "a product"),
-        ("/", ..) => arithmetic(i64::checked_div, "a quotient"),
-        ("%", ..) => arithmetic(i64::checked_rem, "a remainder"),
+        ("+", ..) => arithmetic(i64::checked_add, "an addition"),
+        ("-", ..) => arithmetic(i64::checked_sub, "a subtraction"),
+        ("*", ..) => arithmetic(i64::checked_mul, "a multiplication"),
+        ("/", ..) => arithmetic(i64::checked_div, "a division"),
+        ("%", ..) => arithmetic(i64::checked_rem, "a modulo operation"),
         _ => Err(Problem::Calculation("an operation on incompatible types")),
     }
 }

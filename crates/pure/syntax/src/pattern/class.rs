@@ -8,7 +8,7 @@ use regex_syntax::hir::{Class, ClassUnicode, ClassUnicodeRange, HirKind};
 use super::{Budget, PatternError, escape};
 
 const UNCLOSED: PatternError = PatternError::Syntax("unclosed character class");
-const UNKNOWN: PatternError = PatternError::Syntax("unknown name of a character class");
+const UNKNOWN: PatternError = PatternError::Syntax("unknown character class name");
 
 /// Size of one range of a class, in bytes.
 const RANGE_BYTES: u64 = 8;
@@ -32,8 +32,8 @@ const POSIX: [(&str, &[(char, char)]); 14] = [
     ("xdigit", &[('0', '9'), ('A', 'F'), ('a', 'f')]),
 ];
 
-/// A superset of the few thousand characters that have another case. Folding only these is a
-/// hundred times cheaper than folding a wide class.
+/// A superset of the few thousand characters that have case variants. Case-folding only these is
+/// about a hundred times cheaper than folding a wide class.
 static CASED: LazyLock<ClassUnicode> = LazyLock::new(|| {
     from_tables(r"[\p{Cased}\p{Changes_When_Casemapped}]").unwrap_or_else(ClassUnicode::empty)
 });
@@ -124,7 +124,7 @@ impl ClassParser<'_, '_> {
         let is_range = !self.rest.starts_with("-]") && self.take("-");
         let high = if is_range { self.code_point()? } else { low };
         if high < low {
-            return Err(PatternError::Syntax("a range in a character class ends before its start"));
+            return Err(PatternError::Syntax("invalid character class range: the end is before the start"));
         }
         Ok(characters(low, high))
     }
@@ -139,7 +139,8 @@ impl ClassParser<'_, '_> {
         Ok(code_point)
     }
 
-    /// Folds the case, then negates: `(?i)\W` matches neither `k` nor the Kelvin sign.
+    /// Applies case folding and then negation, in that order, so that `(?i)\W` matches neither `k`
+    /// nor the Kelvin sign.
     fn finish(
         &mut self,
         mut class: ClassUnicode,

@@ -28,7 +28,7 @@ pub(super) fn code_point(text: &str) -> Result<(u32, &str), PatternError> {
 fn octal(text: &str) -> Option<(u32, &str)> {
     let length = text.bytes().take(3).take_while(|byte| matches!(byte, b'0'..=b'7')).count();
     let (digits, rest) = text.split_at_checked(length)?;
-    // One digit other than 0 would be a backreference, which Go does not have.
+    // A single digit other than 0 would be a backreference, which Go does not support.
     if length == 1 && digits != "0" {
         return None;
     }

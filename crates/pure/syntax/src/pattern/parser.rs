@@ -12,9 +12,10 @@ const NODE_BYTES: u64 = 16;
 const FIRST_GROUP: u32 = 1;
 
 const BAD_COUNT: PatternError =
-    PatternError::Syntax("invalid repeat count: the maximum is 1000, also for nested counts");
+    PatternError::Syntax("invalid repeat count: the maximum is 1000, which also applies to the product of nested \
+         counts");
 const BAD_GROUP: PatternError = PatternError::Syntax(
-    "invalid flags after `(?`: use i, m, s or U; there is no lookahead or lookbehind",
+    "invalid flags after `(?`: use i, m, s or U; lookahead and lookbehind are not supported",
 );
 
 /// Parses a whole pattern, and charges the work to `memory`.
@@ -23,7 +24,7 @@ pub(super) fn parse(text: &str, memory: &mut Budget) -> Result<Parsed, PatternEr
         Parser { rest: text, memory, flags: Flags::default(), last_group: FIRST_GROUP, open: 0 };
     let whole = parser.alternation()?;
     if !parser.rest.is_empty() {
-        return Err(PatternError::Syntax("unopened group"));
+        return Err(PatternError::Syntax("unmatched closing parenthesis"));
     }
     let mut hir = capture(FIRST_GROUP, whole.hir);
     // A search may start at any byte, and `\B` holds between the bytes of one character. Skipping
@@ -107,7 +108,7 @@ impl<'t> Parser<'t, '_> {
                 continue;
             };
             if std::mem::replace(&mut follows_repetition, true) {
-                return Err(PatternError::Syntax("a repetition of a repetition needs a group"));
+                return Err(PatternError::Syntax("invalid nested repetition operator: wrap the inner repetition in a group"));
             }
             let missing = PatternError::Syntax("repetition operator missing expression");
             let repeated = self.repetition(items.pop().ok_or(missing)?, counts)?;
@@ -225,12 +226,12 @@ impl<'t> Parser<'t, '_> {
         if captures { inner.wrapped(|sub| capture(index, sub)).map(Some) } else { Ok(Some(inner)) }
     }
 
-    /// Skips `name>`. Groups are only used by number, and Go allows a name twice.
+    /// Skips `name>`. Groups are only referenced by number, and Go allows duplicate names.
     fn group_name(&mut self) -> Result<(), PatternError> {
         let is_word = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
         let split = self.rest.split_once('>');
         let valid = split.filter(|(name, _)| !name.is_empty() && name.bytes().all(is_word));
-        let invalid = "invalid name of a group: use letters, digits and _; there is no lookbehind";
+        let invalid = "invalid group name: use letters, digits and _; lookbehind is not supported";
         self.rest = valid.ok_or(PatternError::Syntax(invalid))?.1;
         Ok(())
     }

@@ -47,9 +47,9 @@ fn syntax_and_semantics_match_go() {
     }
 }
 
-/// The sample is recorded from Consul by `tests/tests/it/regexps.rs`. A line is a pattern with
-/// `null` if Consul rejects it, and otherwise with subjects and their groups: `null` without a
-/// match, and without the empty groups at the end.
+/// The sample is recorded from Consul by `tests/tests/it/regexps.rs`. Each line holds a pattern and
+/// either `null`, if Consul rejects it, or a list of subjects with their capture groups. The groups
+/// are `null` if the subject does not match, and trailing empty groups are omitted.
 #[test]
 fn generated_patterns_match_recorded_consul_results() {
     let (mut valid, mut matches, mut mismatches) = (0, 0, Vec::new());

@@ -71,7 +71,7 @@ fn date(at: Timestamp, now: Timestamp) -> String {
     if today.starts_with(year) { format!("{day} {month}") } else { format!("{day} {month} {year}") }
 }
 
-/// Both render only digits and fixed text, so they need no escaping.
+/// Ages and clock times render only digits and fixed text, so they need no escaping.
 impl HtmlSafe for Age {}
 impl HtmlSafe for Clock {}
 

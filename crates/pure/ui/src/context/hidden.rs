@@ -12,7 +12,8 @@ pub(crate) struct AclNotice {
     headline: String,
     detail: &'static str,
     is_urgent: bool,
-    /// The missing write permissions. The script reloads the page when they change.
+    /// Missing write permissions, joined with commas. The client-side script reloads the page when
+    /// they change.
     missing_permission: String,
     /// URL of the login page; empty if the user is logged in.
     to_login: String,

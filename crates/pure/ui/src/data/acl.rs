@@ -1,4 +1,5 @@
-//! Data for the ACL pages. It never includes a token's secret, which the script fetches on demand.
+//! Data for the ACL pages. It never includes a token's secret, which the browser fetches from the
+//! API on demand.
 
 use std::sync::Arc;
 
@@ -14,7 +15,8 @@ use state::{
 
 use crate::page::{Acl, AclKind, AclView};
 
-/// An ACL list or a single ACL object. `None` stands for the form that creates one.
+/// Data of an ACL list or a single ACL object. Where the object is `None`, the page shows the form
+/// that creates one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Acls {
     Tokens(Vec<TokenRow>),

@@ -22,7 +22,7 @@ pub struct Callers {
     /// The intentions that the token may read, highest precedence first.
     pub rows: Vec<CallerRow>,
     /// `true` if the token may see decisions, which requires `service:read` as in the check
-    /// endpoint. Otherwise the remaining fields are `false`.
+    /// endpoint. If not, the remaining fields are `false`.
     pub is_decided: bool,
     /// `true` if ACLs hide matching intentions.
     pub has_hidden: bool,
@@ -41,12 +41,13 @@ pub struct CallerRow {
     pub decision: Option<Decision>,
 }
 
-/// The reason for the decision about an intention's callers.
+/// Outcome of an intention for the callers that it names.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Decision {
-    /// The intention itself.
+    /// The intention takes effect.
     Applies,
-    /// This intention, which has a higher precedence and matches all of the same callers.
+    /// The intention is overridden by this one, which has a higher precedence and matches all of
+    /// the same callers.
     OverriddenBy(Box<Rule>),
     /// The callers are denied because the service is not exported to their peer.
     NotExported,
@@ -95,7 +96,8 @@ impl Callers {
 pub struct PeerCallers {
     /// Caller and effect, highest precedence first. Overridden intentions are left out.
     pub rules: Vec<(Str, Effect)>,
-    /// `true` if one of them is for `*/*`. A plain `*` matches only the peer's default namespace.
+    /// `true` if one of the peer's intentions has the source `*/*`. A plain `*` matches only the
+    /// peer's default namespace.
     pub covers_all_namespaces: bool,
 }
 

@@ -32,8 +32,8 @@ pub struct Peer {
 pub struct ExportRow {
     pub name: Str,
     pub namespace: Str,
-    /// `true` if anything accepts mesh connections for the service. Otherwise intentions do not
-    /// apply.
+    /// `true` if any instance accepts mesh connections for the service. If none does, intentions do
+    /// not apply.
     pub is_in_mesh: bool,
     /// The intentions for the peer's services; `None` if ACLs may hide some.
     pub callers: Option<PeerCallers>,

@@ -91,8 +91,8 @@ impl UiAction {
 }
 
 impl Topic {
-    /// Returns the resources that the page displays. It is empty unless the caller can read each of
-    /// them.
+    /// Returns the resource types that the page displays. The page is empty unless the caller can
+    /// read each of them.
     const fn resources(&self) -> &'static [Resource] {
         match self {
             Self::Peers | Self::Peer { .. } | Self::Exports { .. } => &[Resource::Peering],

@@ -20,9 +20,9 @@ pub struct Service {
     pub instances: Vec<CheckServiceNode>,
     /// The peers that the service is exported to.
     pub exported_to: BTreeSet<Str>,
-    /// Its sidecar proxies that the token may read.
+    /// The service's sidecar proxies that the token may read.
     pub sidecars: Vec<CheckServiceNode>,
-    /// `true` if anything accepts mesh connections for the service, even if ACLs hide that
+    /// `true` if any instance accepts mesh connections for the service, even if ACLs hide that
     /// instance.
     pub is_in_mesh: bool,
     /// Matching intentions. Empty for an imported service, because the exporting cluster authorizes

@@ -39,7 +39,7 @@ pub struct ServiceRow {
 /// Aggregate health status, ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Health {
-    /// There is no check. It counts as healthy, as in DNS.
+    /// No checks are registered. This counts as healthy, as in DNS.
     Unchecked,
     Passing,
     Warning,

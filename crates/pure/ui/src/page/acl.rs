@@ -21,7 +21,7 @@ pub enum AclKind {
     AuthMethods,
 }
 
-/// The view of an ACL page.
+/// The view shown on an ACL page: a list, a creation form or one object.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum AclView {
     List,

@@ -28,7 +28,7 @@ impl HtmlSafe for CallerTable {}
 struct Row {
     id: String,
     caller: String,
-    /// `None` stands for all peers.
+    /// The caller's cluster; `None` means all peers.
     cluster: Option<ClusterLabel>,
     mark: Badge,
     reason: String,

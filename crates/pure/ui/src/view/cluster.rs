@@ -12,7 +12,7 @@ use crate::{
 /// A cluster name: muted text for the local cluster, or a link for a peer.
 #[derive(Clone, Debug, Template)]
 #[template(
-    source = r#"{% if to.is_empty() %}<span class="soft">{{ name }}</span>{% else %}<a href="{{ to }}">{{ name }}</a>{% endif %}"#,
+    source = r#"{% if href.is_empty() %}<span class="soft">{{ name }}</span>{% else %}<a href="{{ href }}">{{ name }}</a>{% endif %}"#,
     ext = "html"
 )]
 pub(super) struct ClusterLabel {

@@ -7,7 +7,7 @@ use crate::{context::RenderContext, page::ListOptions};
 /// A row count with a link to the full list. Renders nothing if all rows are shown.
 #[derive(Clone, Debug, Default, Template)]
 #[template(
-    source = r#"{% if shown < all %}<p class="foot soft">{{ shown }} of {{ all }} shown. <a href="{{ to }}">Show all</a></p>{% endif %}"#,
+    source = r#"{% if visible < total %}<p class="foot soft">{{ visible }} of {{ total }} shown. <a href="{{ href }}">Show all</a></p>{% endif %}"#,
     ext = "html"
 )]
 pub(super) struct ListFooter {

@@ -14,7 +14,7 @@ use crate::{
 /// - `last contact 2 s ago`: the peer sent a message, but no proof.
 /// - `last known state, last contact 3 min ago`: the stream is down.
 #[derive(Clone, Copy, Debug, Template)]
-#[template(source = "{{ words }}{% if let Some(age) = age %} {{ age }}{% endif %}", ext = "html")]
+#[template(source = "{{ label }}{% if let Some(age) = age %} {{ age }}{% endif %}", ext = "html")]
 pub(super) struct FreshnessLabel {
     words: &'static str,
     age: Option<Age>,

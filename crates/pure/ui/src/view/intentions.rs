@@ -83,7 +83,8 @@ impl<'a> View<'a> {
                 && (&rule.peer, &rule.source) == (&draft.peer, &draft.source)
                 && is_same_service(&rule.destination, &draft.destination)
         });
-        // The form cannot show L7 permissions; Deny is the choice that grants nothing more.
+        // The form cannot represent L7 permissions, so preselect Deny, which grants no additional
+        // access.
         let denies = edited.is_some_and(|rule| rule.effect != Effect::Allow);
         let description = edited.map_or("", |rule| &*rule.description);
         let known = context.data.peers.iter().map(|peer| &*peer.name);
@@ -123,7 +124,8 @@ fn row<'a>(context: &RenderContext<'_>, rule: &'a Rule) -> Row<'a> {
     let id = rule.element_id();
     let menu = Menu::new(format!("{id}.name"))
         .with_missing_permission(rule.missing_permission.as_deref().map(str::to_owned));
-    // The form would drop L7 permissions, and writes only to the page's namespace.
+    // Offer editing only for L4 intentions in the page's namespace: the form would drop L7
+    // permissions, and cannot write to another namespace.
     let is_editable = rule.is_editable_in(&context.data.page.location.tenancy.namespace);
     let menu = match rule.effect {
         Effect::Allow | Effect::Deny if is_editable => {

@@ -22,7 +22,7 @@ pub(super) struct Editor<'a> {
     name: &'a str,
     /// `false` if a browser would normalize the key's path and request a different one.
     is_addressable: bool,
-    /// `None` if the value would not round-trip through a text area.
+    /// The value as text; `None` if it would not round-trip through a text area.
     text: Option<String>,
     is_crlf: bool,
     size: String,
@@ -145,7 +145,7 @@ fn path_as_is_flag(key: &str) -> &'static str {
     if url::is_normalized(key) { "" } else { "--path-as-is " }
 }
 
-/// Returns the value as text if it round-trips through a text area byte for byte, and whether it
+/// Returns the value as text if it round-trips through a text area byte for byte, and `true` if it
 /// uses CRLF line endings, which browsers convert to LF.
 fn editable(value: &[u8]) -> (Option<String>, bool) {
     let Ok(text) = std::str::from_utf8(value) else { return (None, false) };

@@ -41,7 +41,7 @@ struct Row<'a> {
     /// URL of the row's page; empty if a browser would normalize it to another path.
     to: String,
     is_open: bool,
-    /// Empty for a folder.
+    /// Formatted size of the value; empty for a folder.
     size: String,
 }
 

@@ -25,7 +25,7 @@ pub(super) struct View<'a> {
     /// Each instance with the worst of its own checks and the node's.
     instances: Vec<(&'a NodeService, Badge)>,
     cluster: ClusterLabel,
-    /// `None` for a local node.
+    /// Age of the imported data; `None` for a local node.
     fresh: Option<FreshnessLabel>,
     checks: Checks<'a>,
     commands: Commands,

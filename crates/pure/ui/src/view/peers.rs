@@ -24,7 +24,7 @@ use crate::{
 pub(super) struct View<'a> {
     context: &'a RenderContext<'a>,
     icons: &'static str,
-    /// `None` if peering is disabled.
+    /// The "Add peer connection" button; `None` if peering is disabled.
     add: Option<Button>,
     is_filtered: bool,
     bar: FilterBar,

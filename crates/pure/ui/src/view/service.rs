@@ -27,7 +27,7 @@ pub(super) struct View<'a> {
     mark: Badge,
     count_label: String,
     cluster: ClusterLabel,
-    /// `None` for a local service.
+    /// Age of the imported data; `None` for a local service.
     fresh: Option<FreshnessLabel>,
     consumers: Vec<ClusterLabel>,
     tags: String,
@@ -49,7 +49,7 @@ struct Row<'a> {
     status: Health,
     address: String,
     checks: String,
-    /// The status of its sidecars; `None` if it has none.
+    /// Status of the instance's sidecars; `None` if it has none.
     sidecar: Option<Badge>,
 }
 
@@ -142,7 +142,7 @@ fn row<'a>(
     let health = |check: &std::sync::Arc<model::HealthCheck>| Health::from_status(&check.status);
     let sidecar_health = Health::worst(sidecars.iter().flat_map(|one| &one.checks));
     let status = Health::worst(&instance.checks).max(sidecar_health);
-    // The instance's checks already include the node checks.
+    // Skip the sidecars' node checks, which the instance's checks already include.
     let sidecar_checks =
         sidecars.iter().flat_map(|one| &one.checks).filter(|one| !one.service_id.is_empty());
     let checks: Vec<_> = instance.checks.iter().chain(sidecar_checks).collect();

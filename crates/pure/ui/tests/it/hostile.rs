@@ -35,7 +35,7 @@ fn find_injections(html: &str) -> Vec<String> {
     found
 }
 
-/// Splits a tag into its name and `name=value` pairs, and returns the remaining input.
+/// Splits a tag into its name and `name=value` pairs. Returns them with the remaining input.
 fn tag(text: &str) -> (Vec<String>, &str) {
     let (mut words, mut word, mut is_quoted) = (Vec::new(), String::new(), false);
     for (offset, c) in text.char_indices() {

@@ -19,7 +19,7 @@ pub(crate) const TOKEN: &str = "5e4d3c2b-1a0f-4e9d-8c7b-6a5948372612";
 /// The value of every secret in the sample. It must not appear on any page.
 pub(crate) const SECRET: &str = "9a8b7c6d-5e4f-4a3b-8c2d-1e0f9a8b7c6d";
 
-/// 2026-12-18T10:41:07Z
+/// Fixed current time, in milliseconds since the Unix epoch: 2026-12-18T10:41:07Z.
 const NOW: u64 = 1_797_590_467_000;
 
 /// A store and the leader's peering stream state.

@@ -1,4 +1,4 @@
-//! The visible text of table rows.
+//! Helpers that extract the visible text of table rows.
 
 /// Returns the body rows of all tables in `html`, without tags and with whitespace collapsed.
 pub(crate) fn rows(html: &str) -> Vec<String> {

@@ -169,14 +169,14 @@ mod tests {
 
     #[test]
     fn reads_phases_and_events() {
-        let transcript = Transcript::parse(DIALER_DELETES).expect("the recording");
+        let transcript = Transcript::parse(DIALER_DELETES).expect("the recording parses");
         let titles: Vec<&str> =
             transcript.phases.iter().map(|phase| phase.title.as_str()).collect();
         assert_eq!(titles.len(), 7);
         assert_eq!(titles[1], "exporter: backend-2 becomes passing");
         assert_eq!(transcript.phases[6].start_ms, 29_060);
 
-        let last = transcript.phases[6].events.last().expect("an event");
+        let last = transcript.phases[6].events.last().expect("the phase has an event");
         assert_eq!((last.time_ms, last.connection, last.stream), (29_064, 1, 1));
         assert_eq!(last.direction, Direction::AcceptorToDialer);
         let trailers = vec![("grpc-status".into(), "0".into()), ("grpc-message".into(), "".into())];
@@ -184,7 +184,7 @@ mod tests {
 
         let EventKind::Message { method, json, bytes } = &transcript.phases[6].events[0].kind
         else {
-            panic!("terminated comes first");
+            panic!("expected the first event to be the Terminated message");
         };
         assert_eq!(
             (method.as_str(), bytes.as_slice()),
@@ -195,14 +195,14 @@ mod tests {
 
     #[test]
     fn pseudo_headers_keep_their_colon() {
-        let transcript = Transcript::parse(GENERATOR_DELETES).expect("the recording");
+        let transcript = Transcript::parse(GENERATOR_DELETES).expect("the recording parses");
         let fields = transcript.phases[0].events.iter().find_map(|event| match &event.kind {
             EventKind::Headers { fields, .. } => Some(fields),
             _ => None,
         });
         let path = fields.and_then(|fields| fields.iter().find(|(name, _)| name == ":path"));
         let called = "/hashicorp.consul.internal.peerstream.PeerStreamService/ExchangeSecret";
-        assert_eq!(path.expect("a path").1, called);
+        assert_eq!(path.expect("the headers include :path").1, called);
     }
 
     #[test]

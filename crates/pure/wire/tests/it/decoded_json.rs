@@ -80,7 +80,7 @@ pub(crate) fn exchange_response(message: &ExchangeSecretResponse) -> Value {
 }
 
 pub(crate) fn frame(frame: &ReplicationMessage) -> Value {
-    match frame.payload.as_ref().expect("a payload") {
+    match frame.payload.as_ref().expect("the frame has a payload") {
         Payload::Open(message) => json!({ "open": open(message) }),
         Payload::Request(message) => json!({ "request": request(message) }),
         Payload::Response(message) => json!({ "response": response(message) }),

@@ -11,7 +11,7 @@ use crate::decoded_json;
 
 /// Checks one message against `json` and returns its kind, for counting.
 fn check(event: &Event, method: &str, json: &str, bytes: &[u8]) -> &'static str {
-    let printed: Value = serde_json::from_str(json).expect("JSON of the recording");
+    let printed: Value = serde_json::from_str(json).expect("the recorded JSON is valid");
     match (method, event.direction) {
         ("StreamResources", _) => {
             let frame: ReplicationMessage = round_trip(bytes);
@@ -35,17 +35,17 @@ fn check(event: &Event, method: &str, json: &str, bytes: &[u8]) -> &'static str 
 /// Decodes `bytes` and asserts that re-encoding preserves the value and the length. The bytes may
 /// differ from Consul's, because map order is unspecified.
 fn round_trip<M: Message + Default + PartialEq + std::fmt::Debug>(bytes: &[u8]) -> M {
-    let message = M::decode(bytes).expect("a recorded message");
+    let message = M::decode(bytes).expect("the recorded message decodes");
     let again = message.encode_to_vec();
     assert_eq!(again.len(), bytes.len());
-    assert_eq!(M::decode(again.as_slice()).expect("re-encoded bytes"), message);
+    assert_eq!(M::decode(again.as_slice()).expect("the re-encoded message decodes"), message);
     message
 }
 
 #[test]
 fn recorded_messages_decode_and_encode() {
     for (text, frames) in [(GENERATOR_DELETES, 41), (DIALER_DELETES, 41)] {
-        let transcript = Transcript::parse(text).expect("the recording");
+        let transcript = Transcript::parse(text).expect("the recording parses");
         let mut counts = std::collections::BTreeMap::new();
         for event in transcript.phases.iter().flat_map(|phase| &phase.events) {
             if let EventKind::Message { method, json, bytes } = &event.kind {

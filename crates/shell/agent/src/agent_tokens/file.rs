@@ -24,7 +24,7 @@ pub(super) fn load(path: &Path) -> Result<Tokens, StartError> {
     if let Some(damage) = damage {
         tracing::warn!(
             file = %path.display(),
-            "the persisted agent tokens may be lost or wrong: {damage}; set them again with `consul acl set-agent-token`"
+            "the persisted agent tokens may be missing or incorrect: {damage}; set them again with `consul acl set-agent-token`"
         );
     }
     Ok(tokens)

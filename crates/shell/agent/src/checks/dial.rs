@@ -42,7 +42,7 @@ pub(super) async fn tls_handshake<S: AsyncRead + AsyncWrite + Unpin>(
     stream.map_err(|error| format!("TLS handshake with {address}: {}", handshake_error(&error)))
 }
 
-const UNKNOWN_AUTHORITY: &str = "invalid peer certificate: signed by unknown authority; add its CA to those of this machine, or set tls_skip_verify";
+const UNKNOWN_AUTHORITY: &str = "invalid peer certificate: signed by unknown authority; add its CA to the system trust store, or set tls_skip_verify";
 
 /// Describes a handshake failure, unwrapping rustls's opaque certificate errors.
 fn handshake_error(error: &io::Error) -> String {

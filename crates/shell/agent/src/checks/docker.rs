@@ -81,7 +81,7 @@ impl DockerProbe {
     pub(super) fn unavailable_reason() -> Option<String> {
         match Engine::from_env() {
             Ok(Engine::Socket(path)) if !path.exists() => {
-                Some(format!("there is no Docker engine at {}", path.display()))
+                Some(format!("Docker socket {} does not exist", path.display()))
             }
             Ok(_) => None,
             Err(error) => Some(error),

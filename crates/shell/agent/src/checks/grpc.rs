@@ -60,7 +60,7 @@ impl GrpcProbe {
             }
             Ok(Err(status)) => Outcome::critical(error_text(status.code(), status.message())),
             Err(_) => {
-                let text = format!("{target} did not answer within {timeout:?}");
+                let text = format!("request to {target} timed out after {timeout:?}");
                 Outcome::critical(error_text(Code::DeadlineExceeded, &text))
             }
         }

@@ -30,7 +30,8 @@ use super::{
 
 /// Maximum number of response body bytes to read.
 const MAX_BODY_BYTES: u64 = 1024 * 1024;
-/// Maximum number of response headers. Go limits only their total size.
+/// Maximum number of response headers. It is generous because Go's client limits only their total
+/// size.
 const MAX_HEADERS: usize = 1_000;
 const USER_AGENT: &str = "Consul Health Check";
 const ACCEPT: &str = "text/plain, text/*, */*";
@@ -93,7 +94,7 @@ impl HttpProbe {
         let response = match timeout_at(deadline, self.exchange(method, proxy::from_env())).await {
             Ok(Ok(response)) => response,
             Ok(Err(error)) => return failed(error),
-            Err(_) => return failed(format!("no answer within {timeout:?}")),
+            Err(_) => return failed(format!("timed out after {timeout:?}")),
         };
         let status = response.status();
         let text = format!("HTTP {method} {display_url}: {} Output: ", status_text(&response));

@@ -17,7 +17,7 @@ use crate::system::open_files;
 pub const LAUNCHER: &str = "consul: check";
 /// Path of the running binary, valid even if its file was replaced.
 const SELF_EXE: &str = "/proc/self/exe";
-/// Exit code when the program cannot be started: critical.
+/// Exit code used when the program cannot be started. It maps to the critical status.
 const EXEC_FAILED_CODE: i32 = 2;
 
 /// Builds a command that runs `program` with the original open-file limit.

@@ -15,10 +15,10 @@ pub struct OsServiceProbe {
 impl OsServiceProbe {
     /// Returns the reason why OS service checks cannot run on this host, if any.
     pub(super) fn unavailable_reason() -> Option<String> {
-        // The test that sd_booted(3) documents.
+        // Detect systemd in the way that sd_booted(3) documents.
         let has_systemd = Path::new("/run/systemd/system").is_dir();
         (!has_systemd).then(|| {
-            "os_service checks require systemd, which this machine does not run".to_owned()
+            "os_service checks require systemd, which is not running on this host".to_owned()
         })
     }
 

@@ -55,7 +55,7 @@ impl Program {
         configure: impl FnOnce(&mut Command),
     ) -> Result<Self, String> {
         let describe = |error: std::io::Error| reason(&error);
-        let (program, args) = args.split_first().ok_or_else(|| "no program".to_owned())?;
+        let (program, args) = args.split_first().ok_or_else(|| "no program specified".to_owned())?;
         let (reader, writer) = std::io::pipe().map_err(describe)?;
         let mut command = launcher::command(program);
         command

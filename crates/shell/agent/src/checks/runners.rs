@@ -36,7 +36,7 @@ impl Runners {
     /// runtime.
     pub fn start(&self, id: &ScopedId, generation: Generation, plan: Plan, sink: Arc<dyn Sink>) {
         if let Some(reason) = plan.unavailable_reason() {
-            tracing::warn!(check = %id, "this check cannot pass: {reason}");
+            tracing::warn!(check = %id, "check will always fail: {reason}");
         }
         let stop = self.stop.child_token();
         self.replace_token(id, Some(stop.clone()));
@@ -83,7 +83,7 @@ async fn run_periodically(id: &ScopedId, generation: Generation, plan: &Plan, si
         match streak.record(probe_status) {
             Some(status) => sink.report(id, generation, Outcome { status, output }),
             None => {
-                tracing::debug!(check = %id, %probe_status, "result has not reached its threshold")
+                tracing::debug!(check = %id, %probe_status, "status unchanged: threshold of consecutive results not reached")
             }
         }
         let has_passed = probe_status == CheckStatus::Passing;

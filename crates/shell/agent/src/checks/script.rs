@@ -108,7 +108,7 @@ mod tests {
         // The grandchild holds the pipe open until the whole group is killed.
         let run = run("echo begun; sleep 1000 & sleep 1000", Duration::from_secs(3));
         let outcome =
-            timeout_at(Instant::now() + WAIT_TIMEOUT, run).await.expect("it was not killed");
+            timeout_at(Instant::now() + WAIT_TIMEOUT, run).await.expect("the process group was not killed");
         let expected = "Timed out (3s) running check\n\nbegun\n";
         assert_eq!(outcome, Outcome::critical(expected));
     }

@@ -47,7 +47,7 @@ impl UdpProbe {
         }
     }
 
-    /// Sends the datagram.
+    /// Sends an empty datagram and returns the connected socket.
     async fn send_datagram(&self) -> io::Result<UdpSocket> {
         let target = lookup_host(&*with_default_host(&self.address)).await?.next();
         let target = target.ok_or_else(|| io::Error::other("no such host"))?;

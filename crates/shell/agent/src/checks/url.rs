@@ -8,10 +8,11 @@ use percent_encoding::{
     AsciiSet, CONTROLS, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode,
 };
 
-/// Escapes all but the unreserved characters (RFC 3986, 2.3).
+/// Characters to escape in a URL component: all but the unreserved ones (RFC 3986, 2.3).
 pub(crate) const COMPONENT: &AsciiSet =
     &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
-/// Escapes the characters that are invalid in a request target, and keeps existing escapes.
+/// Characters that are invalid in a request target. Excludes `%`, so existing escapes are
+/// preserved.
 const TARGET: &AsciiSet = &CONTROLS
     .add(b' ')
     .add(b'"')
@@ -30,7 +31,7 @@ const TARGET: &AsciiSet = &CONTROLS
 /// Fails if the URL is malformed or its scheme is not `http` or `https`.
 pub(super) fn parse(text: &str) -> Result<Uri, String> {
     if !text.is_empty() && !text.contains("://") {
-        return Err(format!("the URL has no scheme: write http://{}", without_password(text)));
+        return Err(format!("the URL has no scheme; use http://{}", without_password(text)));
     }
     let uri: Uri = escaped(text).parse().map_err(|error| format!("{error}"))?;
     match uri.scheme_str() {
@@ -109,11 +110,11 @@ mod tests {
         }
         assert_eq!(
             read("127.0.0.1:9/health"),
-            Err("the URL has no scheme: write http://127.0.0.1:9/health".into())
+            Err("the URL has no scheme; use http://127.0.0.1:9/health".into())
         );
         assert_eq!(
             read("me:secret@a:9/health"),
-            Err("the URL has no scheme: write http://me:xxxxx@a:9/health".into())
+            Err("the URL has no scheme; use http://me:xxxxx@a:9/health".into())
         );
         assert_eq!(read("ftp://a/"), Err("unsupported protocol scheme \"ftp\"".into()));
     }

@@ -15,10 +15,10 @@ use config::{AgentArgs, Format, SourceRef, TlsAuthority, TlsConfig};
 
 /// Time between two polls.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// Maximum depth of the directories in a `ca_path`, as when they are read.
+/// Maximum directory depth under a `ca_path`. Matches the limit used when loading the CA files.
 const MAX_DEPTH: usize = 16;
 
-/// Inode, size, and time of the last change in seconds and nanoseconds, of each file that exists.
+/// Version of each existing file: inode, size, and ctime in seconds and nanoseconds.
 type Versions = BTreeMap<PathBuf, (u64, u64, i64, i64)>;
 
 /// Watches the files that a reload reads.
@@ -32,7 +32,7 @@ pub(crate) struct FileWatcher {
 }
 
 impl FileWatcher {
-    /// Records the current file versions as the baseline. Blocks.
+    /// Records the current file versions as the baseline. Performs blocking I/O.
     pub(crate) fn new(args: &AgentArgs, tls: &TlsConfig) -> Self {
         let seen = versions(args, tls);
         Self { args: args.clone(), reported: seen.clone(), seen }
@@ -46,8 +46,9 @@ impl FileWatcher {
         now.is_ok_and(|now| self.observe(now))
     }
 
-    /// A change counts once the files have been stable for an interval: a certificate and its key
-    /// are replaced one after the other.
+    /// Records a poll and returns `true` if a reload is due. A change is reported only after the
+    /// files have been stable for one interval, because a certificate and its key are not replaced
+    /// atomically.
     fn observe(&mut self, now: Versions) -> bool {
         let is_due = now == self.seen && now != self.reported;
         if is_due {

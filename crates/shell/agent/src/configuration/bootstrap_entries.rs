@@ -44,7 +44,7 @@ impl PendingEntry {
         let (partition, namespace) =
             (entry_tenancy.partition().clone(), entry_tenancy.namespace().clone());
         let tenancy = Tenancy { partition, namespace };
-        // Index 0 means "only if there is none", so an existing entry stays as it is.
+        // A CAS index of 0 only creates, so an existing entry is left unchanged.
         let command = Command::ConfigPut { tenancy, entry, cas: Some(0) };
         Self { kind, name, command, has_warned: false }
     }

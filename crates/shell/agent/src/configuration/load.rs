@@ -32,7 +32,7 @@ pub enum LoadError {
     /// A certificate, key or CA file is invalid.
     #[error(transparent)]
     TlsFile(#[from] TlsFileError),
-    /// The TLS of the listeners cannot be set up.
+    /// TLS cannot be configured for the listeners.
     #[error("failed to set up TLS: {0}")]
     Tls(String),
     /// The agent is shutting down.

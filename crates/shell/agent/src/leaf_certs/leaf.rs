@@ -51,9 +51,9 @@ impl Leaf {
         }
     }
 
-    /// Returns the renewal time: at 60 to 90 % of the lifetime, or soon after `since` if the active
-    /// `root` is not the issuer. Returns `now` if the certificate is not yet valid, which means
-    /// that the clock was set back.
+    /// Returns the renewal time: at 60 to 90 % of the lifetime, or soon after the active `root` was
+    /// first seen if it is not the issuer. Returns `now` if the certificate is not yet valid, which
+    /// means that the clock was set back.
     pub(super) fn renew_at(&self, root: &str, since: Timestamp, now: Timestamp) -> Timestamp {
         if now < self.not_before {
             return now;
@@ -69,7 +69,7 @@ impl Leaf {
 #[allow(
     clippy::cast_possible_truncation,
     clippy::cast_precision_loss,
-    reason = "to a second or so"
+    reason = "second precision is sufficient"
 )]
 fn scale_nanos(nanos: i64, factor: f64) -> i64 {
     (nanos as f64 * factor) as i64

@@ -11,7 +11,7 @@ use crate::system::wall_clock::now;
 
 /// Maximum interval between renewal scans. Renewal times use the wall clock, which may jump.
 const MAX_SCAN_INTERVAL: Duration = Duration::from_secs(60);
-/// Delay after a failure. Failed renewals add up to as much again as jitter.
+/// Delay after a failure. After a failed renewal, jitter extends it to at most twice this value.
 const RETRY_DELAY: Duration = Duration::from_secs(15);
 /// Idle time after which a certificate is evicted.
 const IDLE_TTL: Duration = Duration::from_secs(72 * 3_600);
@@ -28,7 +28,7 @@ pub(crate) async fn run_renewals(cache: &LeafCertCache) {
                 RETRY_DELAY.mul_f64(1.0 + rand::random::<f64>())
             }
         };
-        // Ends early when the roots change.
+        // This blocking query acts as the pause, and returns early if the CA roots change.
         let options = ReadOptions {
             min_index: last_index,
             wait: pause.min(MAX_SCAN_INTERVAL),

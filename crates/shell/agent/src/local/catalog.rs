@@ -21,8 +21,8 @@ pub trait Catalog: Send + Sync + 'static {
         last_index: u64,
     ) -> impl Future<Output = Result<(u64, CachedEntries), String>> + Send;
 
-    /// Returns `true` if the agent's partition exists and accepts registrations. As fresh as
-    /// [`Self::node_rows`].
+    /// Returns `true` if the agent's partition exists and accepts registrations. Has the same
+    /// consistency as [`Self::node_rows`].
     fn has_partition(&self) -> bool;
 
     /// Applies a command. On success it is committed and visible to [`Self::node_rows`].

@@ -40,8 +40,8 @@ pub struct Plan {
     pub adopted_tags: Vec<(ScopedId, Vec<Str>)>,
 }
 
-/// The namespace and the id in lower case. Ids are unique within a namespace of a node, and the
-/// catalog ignores their case.
+/// Namespace and lowercased ID. IDs are unique per node and namespace, and the catalog compares
+/// them case-insensitively.
 type Id<'a> = (&'a str, String);
 
 /// Compares `desired` with `rows`. Ignores server-managed data: the `consul` service, the
@@ -208,7 +208,8 @@ impl<'a> Diff<'a> {
         let stored = self.services.get(&service_id(service)).copied();
         let is_server = self.is_server(service);
         if is_server && stored.is_none() {
-            // The server registers its own instance, with its port. A later sync extends it.
+            // The server registers its own instance, with its port. A later sync adds the tags and
+            // checks.
             stale.remove(&service_id(service));
             return;
         }

@@ -19,7 +19,7 @@ pub enum LocalError {
     Check(#[from] CheckRegistrationError),
     /// The definition names a partition other than the agent's; 400.
     #[error(
-        "partition \"{given}\" is not this agent's, which is \"{own}\"; leave it out, or register with an agent of that partition"
+        "partition \"{given}\" does not match the agent's partition \"{own}\"; omit it, or register with an agent in that partition"
     )]
     OtherPartition { given: Str, own: Str },
     /// A service other than `consul` uses the ID of the server's instance; 400.
@@ -61,6 +61,6 @@ pub enum LocalError {
     #[error(transparent)]
     Store(#[from] StoreError),
     /// The agent is stopping; 500.
-    #[error("the agent is shutting down; the change may not have been made")]
+    #[error("the agent is shutting down; the change may not have been applied")]
     Stopping,
 }

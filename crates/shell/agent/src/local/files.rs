@@ -6,7 +6,7 @@ use model::agent::{CheckDefinition, ScopedId, ServiceDefinition};
 
 use super::{Local, LocalError, RegisterOptions, Source};
 
-/// A definition of a configuration file that could not be registered.
+/// Error registering a service or check from a configuration file.
 #[derive(Debug)]
 pub struct FileRegistrationError {
     /// `service` or `check`, and the name in the definition.

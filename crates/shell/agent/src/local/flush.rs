@@ -6,7 +6,7 @@ use super::Local;
 
 /// The sync did not finish before the deadline. It continues in the background.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("registered, but the catalog has not confirmed it yet: is there a leader?")]
+#[error("registered locally, but timed out syncing to the catalog; check that the cluster has a leader")]
 pub struct FlushTimeout;
 
 impl Local {

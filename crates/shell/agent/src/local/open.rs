@@ -55,7 +55,7 @@ impl Shared {
         let started = self.with_registry(|state| {
             state.tag_overrides = tag_overrides.unwrap_or_default();
             for StoredService { mut row, source, sidecar, has_empty_tags } in services {
-                // The agent may have been moved to another partition since.
+                // The agent may have moved to another partition since the service was stored.
                 row.partition = self.node.partition.clone();
                 let row = Arc::new(row);
                 state.put_service(

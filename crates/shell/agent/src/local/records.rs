@@ -27,7 +27,7 @@ impl RecordKind {
 pub struct Record {
     /// File name, derived from the ID.
     pub file_name: String,
-    /// The file's content. Headers of checks may hold secrets, so it must not be shown.
+    /// File content. Check headers may contain secrets, so it must not be logged.
     pub content: Vec<u8>,
 }
 

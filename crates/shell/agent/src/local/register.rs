@@ -174,7 +174,7 @@ impl Shared {
             source,
         };
         let mut checks: Vec<NewCheck> = checks.into_iter().map(new).collect();
-        // Checks that the definition names replace stored ones of the same id.
+        // Checks in the definition replace persisted checks with the same ID.
         let defined_ids: BTreeSet<ScopedId> =
             checks.iter().map(|check| ScopedId::from_check(&check.row)).collect();
         let id = ScopedId::from_service(&entry.row);

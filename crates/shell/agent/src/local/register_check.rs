@@ -114,7 +114,7 @@ impl Shared {
         Ok(())
     }
 
-    /// Adds checks to the rows, and returns those that need a new runner.
+    /// Adds checks to the registry and returns those that need a new runner.
     pub(super) fn put_checks(
         &self,
         state: &mut Registry,

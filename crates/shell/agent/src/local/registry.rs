@@ -355,7 +355,8 @@ impl Registry {
         moment: ChangeTime,
     ) -> Option<Duration> {
         let ttl_clock = self.checks.get_mut(id)?.ttl.as_mut()?;
-        // An expired check regains a deadline. Otherwise the deadline only moves later.
+        // Renewing an expired check adds a new deadline, so the timer must be woken. For any other
+        // check the deadline only moves later.
         self.deadlines_moved |= ttl_clock.deadline().is_none();
         ttl_clock.renew(moment.now, &outcome.output);
         let ttl = ttl_clock.ttl();
@@ -405,7 +406,7 @@ impl Registry {
     }
 }
 
-/// The ids of a service and of everything that is removed with it.
+/// IDs of a service and of the sidecar and checks that are removed with it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Removal {
     pub(super) services: Vec<ScopedId>,

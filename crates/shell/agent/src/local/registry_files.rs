@@ -86,7 +86,8 @@ impl RegistryFiles {
         if let Err(error) = files.puts.iter().try_for_each(|(path, bytes)| write_temp(path, bytes))
         {
             for (path, _) in &files.puts {
-                // Errors are harmless: the next start removes the file.
+                // A cleanup error is harmless: leftover temporary files are removed at the next
+                // startup.
                 let _ = fs::remove_file(temp_path(path));
             }
             return Err(error);

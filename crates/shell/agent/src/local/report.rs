@@ -1,4 +1,4 @@
-//! Results of checks: from their runners, and for TTL checks from clients.
+//! Records check results, reported by runners or, for TTL checks, by clients.
 
 use std::{
     sync::{Arc, Weak},
@@ -105,8 +105,8 @@ impl Shared {
         })
     }
 
-    /// Returns the state to persist. Reads it from memory, so that concurrent updates end up the
-    /// same on disk.
+    /// Returns the TTL state to persist. It is read from memory, so that the file matches memory
+    /// after concurrent updates.
     fn last_report(&self, id: &ScopedId, ttl: Duration) -> Option<StoredState> {
         let row = self.with_registry(|state| Some(Arc::clone(&state.checks.get(id)?.row)))?;
         let expires = unix_now().saturating_add(i64::try_from(ttl.as_secs()).unwrap_or(i64::MAX));

@@ -38,10 +38,10 @@ impl Registry {
 
     pub(super) fn warn_of_reserved_ids(&self) {
         for (id, _) in self.services.iter().filter(|(_, entry)| misuses_server_id(&entry.row)) {
-            tracing::warn!(service = %id, "a stored service has a reserved ID and is left out of the catalog; deregister it and choose another ID");
+            tracing::warn!(service = %id, "a persisted service has a reserved ID and will not be synced to the catalog; deregister it and choose another ID");
         }
         for (id, _) in self.checks.iter().filter(|(_, entry)| misuses_check_id(entry)) {
-            tracing::warn!(check = %id, "a stored check has a reserved ID and is left out of the catalog; deregister it and choose another ID");
+            tracing::warn!(check = %id, "a persisted check has a reserved ID and will not be synced to the catalog; deregister it and choose another ID");
         }
     }
 }

@@ -72,10 +72,10 @@ impl Local {
         for (service, check) in self.shared.with_registry(|state| state.overdue(now)) {
             match self.deregister_service(&service.namespace, &service.id).await {
                 Ok(()) => {
-                    tracing::info!(%service, %check, "deregistered: the check has been critical for too long");
+                    tracing::info!(%service, %check, "deregistered service because its check was critical for too long");
                 }
                 Err(error) => {
-                    tracing::warn!(%service, %error, "cannot deregister a critical service")
+                    tracing::warn!(%service, %error, "failed to deregister a critical service")
                 }
             }
         }

@@ -34,7 +34,7 @@ pub struct Local {
 pub(super) struct Shared {
     pub(super) settings: Settings,
     pub(super) node: Arc<Node>,
-    /// The rows. The lock is held only briefly, never while waiting.
+    /// The in-memory registry. The lock is held only briefly, never across I/O or an `await`.
     state: Mutex<Registry>,
     pub(super) runners: Runners,
     /// Latest version of `state`.

@@ -58,13 +58,13 @@ fn is_default(namespace: &Str) -> bool {
 /// Reason for skipping a file.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum DecodeError {
-    #[error("it cannot be read: {0}")]
+    #[error("failed to read the file: {0}")]
     Io(#[from] std::io::Error),
     #[error("invalid content: {0}")]
     Json(#[from] serde_json::Error),
     #[error("invalid check definition: {0}")]
     Definition(#[from] Problem),
-    #[error("its source \"{0}\" is neither \"local\" nor \"remote\"")]
+    #[error("invalid source \"{0}\": expected \"local\" or \"remote\"")]
     Source(String),
     #[error("missing ID")]
     NoId,

@@ -72,7 +72,7 @@ pub(super) async fn keep_in_sync(local: &Local, catalog: &impl Catalog) {
 async fn wait_for_partition(local: &Local, catalog: &impl Catalog) {
     let partition = &local.shared.node.partition;
     tracing::error!(
-        "the partition of this agent, \"{partition}\", does not exist: this node's services and checks are not in the catalog; create it (consul partition create -name {partition}), and everything is registered, or set another one as partition and restart"
+        "the agent's partition \"{partition}\" does not exist, so this node's services and checks cannot be synced to the catalog; create it (consul partition create -name {partition}), or change the partition setting and restart"
     );
     loop {
         sleep(PARTITION_POLL).await;

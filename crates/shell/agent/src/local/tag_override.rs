@@ -14,13 +14,13 @@ use model::{NodeService, Str, agent::ScopedId};
 
 use super::registry_files::replace_file;
 
-/// The record's file name in the data directory.
+/// Name of the file in the data directory that records the last synced tags.
 const FILE: &str = "registered-tags.json";
 
 /// An entry of the file: namespace, service ID, tags.
 type Record = (Str, Str, Vec<Str>);
 
-/// The state of all instances that allow overrides.
+/// Tag sync state of all instances with `EnableTagOverride`.
 #[derive(Debug, Default)]
 pub(super) struct TagOverrides {
     /// The tags of the last registration that reached the catalog.
@@ -32,7 +32,8 @@ pub(super) struct TagOverrides {
 }
 
 impl TagOverrides {
-    /// Reads the record. Without one, the catalog's tags win.
+    /// Loads the recorded tags. If the file is missing or unreadable, the catalog's tags take
+    /// precedence.
     pub(super) fn load(data_dir: &Path) -> Self {
         let path = data_dir.join(FILE);
         let records: io::Result<Vec<Record>> = match fs::read(&path) {
@@ -41,17 +42,17 @@ impl TagOverrides {
             Err(error) => Err(error),
         };
         let records = records.unwrap_or_else(|error| {
-            tracing::warn!(%error, file = %path.display(), "file ignored: services with EnableTagOverride keep the catalog's tags until they are registered again");
+            tracing::warn!(%error, file = %path.display(), "ignoring unreadable file; services with EnableTagOverride keep the catalog's tags until they are registered again");
             Vec::new()
         });
         let entry = |(namespace, id, tags): Record| (ScopedId { namespace, id }, tags);
         Self { written: records.into_iter().map(entry).collect(), ..Self::default() }
     }
 
-    /// Persists the content returned by [`Self::confirm`]. Blocks.
+    /// Persists the content returned by [`Self::confirm`]. Performs blocking I/O.
     pub(super) fn save(data_dir: &Path, text: &str) {
         if let Err(error) = replace_file(&data_dir.join(FILE), text.as_bytes()) {
-            tracing::warn!(%error, "a restart may reset the tags of services with EnableTagOverride");
+            tracing::warn!(%error, "failed to persist tags; a restart may reset the tags of services with EnableTagOverride");
         }
     }
 
@@ -85,8 +86,8 @@ impl TagOverrides {
         self.pending.keys().cloned().collect()
     }
 
-    /// Notes that the catalog has the registrations up to `version`, except those of `rejected`.
-    /// Returns the file's new content if that has changed.
+    /// Marks the registrations up to `version` as synced, except those in `rejected`. Returns the
+    /// new file content if it has changed.
     pub(super) fn confirm(
         &mut self,
         version: u64,
@@ -126,6 +127,6 @@ mod tests {
         assert!(overrides.is_pending(&id));
         assert!(overrides.confirm(5, &BTreeSet::new(), |_| true).is_some());
         assert!(!overrides.is_pending(&id));
-        assert_eq!(overrides.confirm(6, &BTreeSet::new(), |_| true), None, "no write per sync");
+        assert_eq!(overrides.confirm(6, &BTreeSet::new(), |_| true), None, "an unchanged state must not be written again");
     }
 }

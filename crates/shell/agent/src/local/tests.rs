@@ -216,7 +216,7 @@ async fn sidecar_ports_are_sequential_and_stable() {
     let expected =
         "no port provided for sidecar_service and none left in the configured range [21000, 21001]";
     assert_eq!(error, expected);
-    assert_eq!(local.services(DEFAULT).len(), 4, "nothing of c");
+    assert_eq!(local.services(DEFAULT).len(), 4, "the failed registration must leave nothing behind");
     local.deregister_service(DEFAULT, "a").await.unwrap();
     register(&local, body("c")).await.unwrap();
     assert_eq!(
@@ -436,7 +436,7 @@ async fn a_running_check_reports_into_the_registry() {
     let address = listener.local_addr().unwrap().to_string();
     let local = in_memory();
     let mut changes = local.subscribe();
-    // The shortest interval: the first run comes within a second.
+    // With the minimum interval, the first run starts within a second.
     let check = json!({"TCP": address, "Interval": "1s"});
     register(&local, json!({"Name": "web", "Check": check})).await.unwrap();
     while &*local.checks(DEFAULT)[&ScopedId::in_default_namespace("service:web")].status

@@ -1,6 +1,6 @@
 //! The audit log: one line when an HTTP request starts and one when it completes. A dedicated
-//! thread writes them, so that a slow or full disk never blocks requests. Lines that do not fit are
-//! dropped, which is reported in the agent log.
+//! thread writes them, so that a slow or full disk never blocks requests. If the queue is full,
+//! lines are dropped and an error is logged.
 
 mod line;
 mod sink;
@@ -81,7 +81,7 @@ impl AuditLog {
         }
         let dropped = shared.dropped.swap(0, Ordering::Relaxed);
         if dropped > 0 {
-            tracing::warn!(dropped, "the audit log has caught up");
+            tracing::warn!(dropped, "the audit log queue has recovered");
         }
         // The worker closes only after the agent has stopped serving requests.
         let _ = shared.worker.send(line);

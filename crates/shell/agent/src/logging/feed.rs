@@ -18,8 +18,8 @@ const CAPACITY: usize = 512;
 /// Log levels, from least to most verbose.
 const LEVELS: [Level; 5] = [Level::ERROR, Level::WARN, Level::INFO, Level::DEBUG, Level::TRACE];
 
-/// Broadcasts log lines to subscribers. Clones share it. Without subscribers no level is enabled,
-/// so it costs nothing.
+/// Broadcaster of log lines to subscribers. Clones share the channel. Without subscribers no level
+/// is enabled, so there is no overhead.
 #[derive(Clone, Debug)]
 pub struct LogFeed {
     shared: Arc<Shared>,

@@ -45,10 +45,10 @@ impl LogFile {
         })
     }
 
-    /// Removes the last `length` bytes, which a failed write left.
+    /// Removes the last `length` bytes, to undo a partial write.
     ///
     /// # Errors
-    /// When the file cannot be truncated, such as a pipe or an append-only file.
+    /// Fails if the file cannot be truncated, for example a pipe or an append-only file.
     pub(crate) fn truncate_tail(&mut self, length: u64) -> io::Result<()> {
         let end = self.file.metadata()?.len().checked_sub(length);
         let end = end.ok_or(io::ErrorKind::InvalidInput)?;
@@ -217,7 +217,7 @@ mod tests {
         assert_eq!(
             count_files(folder.path()),
             4,
-            "the folder, what was kept, the last one and this one"
+            "expected the directory, the moved file, one rotated log and the active log"
         );
     }
 }

@@ -20,7 +20,7 @@ pub(crate) fn listen(address: SocketAddr) -> io::Result<TcpListener> {
         // A previous agent's connections may still be in `TIME_WAIT`.
         socket.set_reuse_address(true)
     })?;
-    // Accepted sockets inherit this.
+    // Accepted sockets inherit the keepalive settings.
     let keepalive = TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE);
     SockRef::from(&socket).set_tcp_keepalive(&keepalive)?;
     socket.listen(BACKLOG)?;

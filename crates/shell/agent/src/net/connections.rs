@@ -14,7 +14,7 @@ pub struct Connections {
     clients: Arc<Mutex<BTreeMap<IpAddr, Client>>>,
 }
 
-/// The connections of one address.
+/// Open connections of one client address.
 #[derive(Debug, Default)]
 struct Client {
     permits: BTreeMap<u64, Arc<Mutex<LastRequest>>>,

@@ -43,7 +43,7 @@ const MAX_RECURSIONS: usize = 1_024;
 /// The settings of the listener, apart from its sockets.
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
-    /// `dns_config`, `domain`, `alt_domain`, `recursors`.
+    /// The `dns_config`, `domain`, `alt_domain` and `recursors` settings.
     pub(crate) config: Arc<DnsConfig>,
     /// This datacenter, in lower case.
     pub(crate) datacenter: String,
@@ -51,7 +51,7 @@ pub(crate) struct Settings {
     pub(crate) node: Str,
     /// The agent's partition in lower case; the default for names without one.
     pub(crate) partition: String,
-    /// `translate_wan_addrs`.
+    /// Value of the `translate_wan_addrs` setting.
     pub(crate) translate_wan: bool,
 }
 
@@ -67,7 +67,7 @@ pub(crate) struct Dns {
 pub(crate) struct DnsContext {
     pub(crate) cluster: ClusterClient,
     pub(crate) tokens: AgentTokens,
-    /// A DNS request that reads the store counts as one read.
+    /// Rate limiter. A DNS request that reads the store counts as one read.
     pub(crate) limiter: RateLimiter,
     pub(crate) metrics: Arc<Metrics>,
 }
@@ -210,7 +210,7 @@ impl DnsQuery for query::NodeServicesByNameOrId {}
 impl DnsQuery for query::VirtualAddressGet {}
 impl DnsQuery for query::NamespaceGet {}
 
-/// The reads of one DNS request, which count as one against the rate limit.
+/// Store access for one DNS request. All its reads count as one against the rate limit.
 struct RequestReads<'s> {
     source: &'s (dyn Source + 'static),
     admitted: OnceCell<bool>,

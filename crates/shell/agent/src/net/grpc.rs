@@ -71,7 +71,8 @@ impl Grpc {
                     Ok((stream, client)) => this.spawn(stream, client.ip(), tls_only),
                     Err(error) => {
                         tracing::warn!(%error, "failed to accept a gRPC connection");
-                        // Most likely no file descriptor is left: wait for some to be closed.
+                        // The likely cause is file descriptor exhaustion, so back off before
+                        // retrying.
                         tokio::time::sleep(Duration::from_millis(100)).await;
                     }
                 }
@@ -98,7 +99,7 @@ impl Grpc {
         permit: ConnectionPermit,
         tls_only: bool,
     ) -> io::Result<()> {
-        // This fails if the client is gone already; the steps below notice that.
+        // This fails only if the client has already disconnected, which the reads below detect.
         let _ = stream.set_nodelay(true);
         let mut first = [0];
         let Some(peeked) = self.with_handshake_timeout(stream.peek(&mut first)).await? else {

@@ -49,7 +49,8 @@ impl Listeners {
     /// Binds all configured listeners.
     ///
     /// # Errors
-    /// Names the first address that cannot be bound and its setting.
+    /// Fails on the first address that cannot be bound. The error names the address and its
+    /// setting.
     pub(crate) fn bind(config: &AgentConfig) -> Result<Self, StartError> {
         for (setting, ip) in addresses(config) {
             require_local_address(setting, ip)?;

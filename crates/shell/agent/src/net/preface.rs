@@ -53,7 +53,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for PrefaceTimeout<S> {
         let read = Pin::new(&mut self.stream).poll_read(cx, buffer);
         let Some(waiting) = &mut self.waiting else { return read };
         if read.is_pending() {
-            let timed_out = || Err(Error::new(ErrorKind::TimedOut, "no HTTP/2 connection preface"));
+            let timed_out = || Err(Error::new(ErrorKind::TimedOut, "timed out waiting for the HTTP/2 connection preface"));
             return waiting.deadline.as_mut().poll(cx).map(|()| timed_out());
         }
         self.missing = self.missing.saturating_sub(buffer.filled().len() - before);

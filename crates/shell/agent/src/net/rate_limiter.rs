@@ -98,10 +98,11 @@ impl RateLimiter {
         self.shared.is_enabled.load(Relaxed)
     }
 
-    /// Counts a request. One over the limit is logged and counted in the metrics.
+    /// Counts a request against its limit. A request over the limit is logged and recorded in the
+    /// metrics.
     ///
     /// # Errors
-    /// When it is over the limit and the mode is `enforcing`.
+    /// Fails if the request is over the limit and the mode is `enforcing`.
     pub fn admit(&self, rpc: Rpc) -> Result<(), RateLimited> {
         if !self.is_enabled() {
             return Ok(());

@@ -25,10 +25,10 @@ struct JobSpec {
     command: String,
     #[serde(default)]
     args: Option<Vec<Str>>,
-    /// In base64.
+    /// Script content, base64-encoded.
     #[serde(default)]
     script: Option<String>,
-    /// In nanoseconds.
+    /// Time that the CLI waits for output or a heartbeat, in nanoseconds.
     #[serde(default)]
     wait: u64,
 }

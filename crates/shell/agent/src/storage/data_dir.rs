@@ -85,7 +85,7 @@ fn with_user(cause: io::Error) -> io::Error {
         let name = fields.next()?;
         (fields.nth(1)? == id).then(|| name.to_owned())
     });
-    let user = named.unwrap_or_else(|| format!("number {id}"));
+    let user = named.unwrap_or_else(|| format!("with UID {id}"));
     io::Error::new(cause.kind(), format!("{cause} for the user {user}"))
 }
 
@@ -116,7 +116,7 @@ mod tests {
         );
         let port_taken = || StartError::BindDns { cause: io::ErrorKind::AddrInUse.into() };
         let text = explain_bind_error(port_taken(), Some(directory.path())).to_string();
-        let begin = format!("this agent already runs (process {}): ", std::process::id());
+        let begin = format!("this agent is already running (process {}): ", std::process::id());
         assert!(text.starts_with(&begin), "{text}");
         drop(first);
         let text = explain_bind_error(port_taken(), Some(directory.path())).to_string();

@@ -104,7 +104,7 @@ impl PoolKeyring {
         let first = configured.initial_key.clone();
         let keyring = if text.is_empty() {
             if let Some(file) = file.as_deref().filter(|file| file.exists()) {
-                tracing::warn!(file = %file.display(), "the keyring file is empty; only the key of encrypt is installed");
+                tracing::warn!(file = %file.display(), "the keyring file is empty; using only the key from the encrypt setting");
             }
             let keyring = Keyring::new(first);
             if let (Some(directory), Some(file)) = (directory, &file)
@@ -163,11 +163,11 @@ impl PoolKeyring {
 /// Parses a keyring file: a JSON array of strings, primary key first.
 fn read(text: &str) -> Result<Keyring, String> {
     // The serde error could leak a key.
-    let keys: Vec<String> = serde_json::from_str(text).map_err(|_| "it is no list of keys")?;
+    let keys: Vec<String> = serde_json::from_str(text).map_err(|_| "not a JSON array of keys")?;
     let keys: Result<Vec<GossipKey>, KeyError> =
         keys.iter().map(|key| GossipKey::parse(key)).collect();
     let keyring = Keyring::new(keys.map_err(|error| error.to_string())?);
-    if keyring.keys().is_empty() { Err("it has no keys".to_owned()) } else { Ok(keyring) }
+    if keyring.keys().is_empty() { Err("the file contains no keys".to_owned()) } else { Ok(keyring) }
 }
 
 fn write(file: &Path, keyring: &Keyring) -> Result<(), StartError> {
@@ -202,7 +202,7 @@ mod tests {
             assert!(keyrings.change(change, NEW).iter().all(|(_, done)| done.is_ok()));
         }
         let both = vec![NEW.to_owned(), OLD.to_owned()];
-        assert_eq!(keys(&open(OLD)), [both.clone(), both], "the files win");
+        assert_eq!(keys(&open(OLD)), [both.clone(), both], "the keyring files must override the configured key");
         for name in ["local.keyring", "remote.keyring"] {
             let path = folder.path().join("serf").join(name);
             let mode = std::fs::metadata(&path).unwrap().permissions().mode();

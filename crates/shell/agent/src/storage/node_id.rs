@@ -52,8 +52,9 @@ pub(crate) fn resolve(id: &NodeId, data_dir: Option<&Path>) -> Result<ResolvedNo
 }
 
 impl ResolvedNodeId {
-    /// Warns if only one of `node-id` and the Raft log was there. Operators remove either on
-    /// purpose, and a crash during the first start leaves only `node-id`, so neither is an error.
+    /// Warns if only one of `node-id` and the Raft log existed at startup. This is not an error:
+    /// operators may remove either on purpose, and a crash during the first start leaves only
+    /// `node-id`.
     pub(crate) fn warn_of_missing_files(&self, has_new_log: bool, data_dir: Option<&Path>) {
         let Some(directory) = data_dir else { return };
         match (self.origin, has_new_log) {

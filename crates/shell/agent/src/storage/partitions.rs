@@ -55,7 +55,7 @@ impl FormerPartitions {
                 }
                 tokio::time::sleep(RETRY_INTERVAL).await;
             }
-            tracing::info!(%partition, "this node has left its former partition");
+            tracing::info!(%partition, "deregistered this node from its former partition");
         }
         if let Err(error) = small_file::replace(&file, &node.partition) {
             tracing::warn!(%error, "failed to update node-partitions; former partitions will be checked again at the next start");

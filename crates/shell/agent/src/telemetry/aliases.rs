@@ -1,9 +1,9 @@
-//! Gauge names of the first release, which did not depend on `telemetry.disable_hostname`. They are
-//! served beside today's names, so that dashboards keep working.
+//! Legacy gauge names from the first release, which ignored `telemetry.disable_hostname`. They are
+//! reported alongside the current names, so that existing dashboards keep working.
 
 use super::{Gauge, Labels, MetricNames};
 
-/// Gauges that never had the host name.
+/// Gauges whose legacy name never included the host name.
 const WITHOUT_HOST: [&str; 9] = [
     "raft.applied_index",
     "raft.last_index",
@@ -15,7 +15,7 @@ const WITHOUT_HOST: [&str; 9] = [
     "state.peerings",
     "state.service_instances",
 ];
-/// Gauges that always had it.
+/// Gauges whose legacy name always included the host name.
 const WITH_HOST: [&str; 2] = ["runtime.alloc_bytes", "runtime.num_goroutines"];
 
 /// Returns gauges for the legacy names that differ from the current ones, unlabelled and summed

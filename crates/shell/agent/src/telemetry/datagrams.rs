@@ -1,4 +1,4 @@
-//! Sending metrics by UDP to a name with several addresses, such as `localhost`.
+//! Sends metrics over UDP to a host name that resolves to several addresses, such as `localhost`.
 
 use std::{io, net::SocketAddr};
 
@@ -43,7 +43,7 @@ mod tests {
     #[tokio::test]
     async fn skips_addresses_without_a_listener() {
         let daemon = UdpSocket::bind("127.0.0.1:0").await.unwrap();
-        // A connected socket holds its port and refuses packets of others.
+        // A connected socket holds its port but rejects packets from other senders.
         let rejecting = UdpSocket::bind("127.0.0.1:0").await.unwrap();
         rejecting.connect(daemon.local_addr().unwrap()).await.unwrap();
         let addresses = [&rejecting, &daemon].map(|socket| socket.local_addr().unwrap());

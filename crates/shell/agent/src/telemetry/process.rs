@@ -18,7 +18,7 @@ pub struct ProcessMetric {
     pub name: &'static str,
     /// The Prometheus type: `counter` or `gauge`.
     pub kind: &'static str,
-    /// In the unit that the name gives.
+    /// Current value, in the unit given by the metric name.
     pub value: f64,
 }
 

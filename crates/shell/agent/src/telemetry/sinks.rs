@@ -156,8 +156,8 @@ impl Sink {
         if packet.is_empty() || self.retry_at.is_some_and(|retry_at| Instant::now() < retry_at) {
             return;
         }
-        // An undelivered datagram is only reported by the next send, so the first send proves
-        // nothing.
+        // A UDP delivery failure is reported only by the following send, so the first send on a new
+        // socket does not show that the sink has recovered.
         let was_connected = self.connection.is_some();
         let sent = timeout(SEND_TIMEOUT, self.try_send(packet.as_bytes())).await;
         let (setting, address) = (self.setting, &self.address);

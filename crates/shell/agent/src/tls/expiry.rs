@@ -41,11 +41,12 @@ impl CertificateValidity {
         let warning = if left < 0 {
             let date = gotime::format_rfc3339(until);
             format!(
-                "the certificate expired on {date}: clients will refuse it; renew it, then reload"
+                "the certificate expired on {date}: clients will reject it; renew it, then \
+                 reload"
             )
         } else if now.0 < since {
             let date = gotime::format_rfc3339(since);
-            format!("the certificate is not valid before {date}: clients will refuse it")
+            format!("the certificate is not valid before {date}: clients will reject it")
         } else if left < WARNING_THRESHOLD_NANOS.min(until.saturating_sub(since) / 10 * 4) {
             let date = gotime::format_rfc3339(until);
             format!("the certificate will expire on {date}: renew it, then reload")
@@ -98,7 +99,7 @@ mod tests {
             warning(365, 365 - 27).unwrap(),
             "tls.https.cert_file: /c.pem: the certificate will expire on 1971-01-01T00:00:00Z: renew it, then reload"
         );
-        let words = "expired on 1971-01-01T00:00:00Z: clients will refuse it";
+        let words = "expired on 1971-01-01T00:00:00Z: clients will reject it";
         assert!(warning(365, 366).unwrap().contains(words));
         assert!(warning(365, -1).unwrap().contains("not valid before 1970-01-01T00:00:00Z"));
     }

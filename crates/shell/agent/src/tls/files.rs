@@ -32,12 +32,12 @@ enum Cause {
     Unreadable(io::Error),
     #[error(transparent)]
     Unusable(#[from] OperatorError),
-    /// The key does not belong to the certificate, which is in this file.
-    #[error("the private key does not belong to the certificate in {}", _0.display())]
+    /// The private key does not match the certificate at this path.
+    #[error("the private key does not match the certificate in {}", _0.display())]
     Mismatch(PathBuf),
-    #[error("there is no file in this directory")]
+    #[error("the directory contains no files")]
     Empty,
-    #[error("its subdirectories are nested too deeply")]
+    #[error("subdirectories are nested too deeply")]
     TooDeep,
 }
 
@@ -105,7 +105,7 @@ fn read_identity(
     let chain = OperatorChain::from_pem(&read(certificate)?)
         .map_err(|cause| failed(certificate, cause.into()))?;
     if chain.damaged > 0 {
-        let problem = format!("{} of its blocks are damaged and left out", chain.damaged);
+        let problem = format!("skipped {} malformed PEM blocks", chain.damaged);
         findings.warn(certificate, &problem);
     }
     let validity = CertificateValidity::new(certificate, &chain);
@@ -142,7 +142,7 @@ fn read_authority(
         if skipped > 0 {
             findings.warn(
                 &file,
-                &format!("{skipped} of its blocks are damaged or cannot serve as an authority"),
+                &format!("skipped {skipped} PEM blocks that are malformed or not usable as a CA"),
             );
         }
     }
@@ -222,7 +222,7 @@ mod tests {
         );
         assert_eq!(
             error(&junk),
-            named(&junk) + "there is no certificate in it: it must be PEM with a CERTIFICATE block"
+            named(&junk) + "no certificate found: expected PEM with a CERTIFICATE block"
         );
     }
 
@@ -232,7 +232,7 @@ mod tests {
         let named = file("tls.https.ca_path", folder.path());
         let authority = TlsAuthority::Directory(named.clone());
         let error = read_authority(&authority, &mut Findings::default()).unwrap_err().to_string();
-        assert!(error.ends_with("there is no file in this directory"), "{error}");
+        assert!(error.ends_with("the directory contains no files"), "{error}");
         let root = |at| {
             let root = pki::new_root(
                 "11111111-1111-1111-1111-111111111111",

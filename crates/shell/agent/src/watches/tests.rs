@@ -36,7 +36,7 @@ impl ScriptedSource {
     /// Runs a watch to completion and returns the indexes it requested.
     async fn follow(self, watch: &str) -> Vec<Option<u64>> {
         let following = run_watch(parse_watch(watch), self.clone(), self.replaced.clone());
-        timeout(WAIT_TIMEOUT, following).await.expect("the watch does not end");
+        timeout(WAIT_TIMEOUT, following).await.expect("the watch did not finish");
         self.requested.lock().unwrap().clone()
     }
 }

@@ -34,7 +34,7 @@ async fn start_default_deny(granted_rules: &str) -> Agent {
     let stored = || agent.server().store().query(&policies);
     let deadline = Instant::now() + WAIT_TIMEOUT;
     while stored().len() != 2 {
-        assert!(Instant::now() < deadline, "there are no built-in policies");
+        assert!(Instant::now() < deadline, "timed out waiting for the built-in policies");
         tokio::task::yield_now().await;
     }
     let partition = json!({"Name": "other", "ModifyIndex": 0});

@@ -29,7 +29,7 @@ fn read_until(
     let (mut received, mut buffer) = (String::new(), [0; 2_048]);
     while !starts.iter().all(|start| received.lines().any(|line| line.starts_with(start))) {
         let count = read(&mut buffer).unwrap_or_else(|error| panic!("{error} after\n{received}"));
-        assert!(count > 0, "it ended after\n{received}");
+        assert!(count > 0, "unexpected EOF after\n{received}");
         received.push_str(std::str::from_utf8(&buffer[..count]).unwrap());
     }
     received

@@ -142,7 +142,7 @@ async fn same_peer_name_is_isolated_per_partition() {
     hub.server().cluster().command(&Caller::Server, delete).await.unwrap();
     let deadline = Instant::now() + WAIT_TIMEOUT;
     while hub.server().store().has_partition("red") {
-        assert!(Instant::now() < deadline, "red is still there: {:?}", states(hub.server()));
+        assert!(Instant::now() < deadline, "partition red was not deleted: {:?}", states(hub.server()));
         tokio::task::yield_now().await;
     }
     assert_eq!(states(hub.server()).len(), 1);

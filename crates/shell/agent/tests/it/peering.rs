@@ -51,7 +51,7 @@ pub(super) async fn start_with(datacenter: &str, flags: &[&str]) -> Agent {
         || agent.server().store().ca_state().is_none()
         || !agent.server().certificate().is_ready()
     {
-        assert!(Instant::now() < deadline, "the server never got ready");
+        assert!(Instant::now() < deadline, "timed out waiting for the server to become ready");
         tokio::task::yield_now().await;
     }
     agent
@@ -253,7 +253,7 @@ async fn invalid_secrets_never_reach_the_raft_log() {
         if agent.server().store().index() == before {
             break;
         }
-        assert!(round < 10, "the log grows with each round");
+        assert!(round < 10, "invalid secrets must not grow the Raft log");
     }
     drop(client);
     agent.shutdown().await;

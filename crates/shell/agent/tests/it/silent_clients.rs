@@ -21,20 +21,20 @@ async fn limits_silent_connections_per_address() {
     for _ in 0..MAX_SILENT_CONNECTIONS {
         silent.push(connect().await);
     }
-    // An incomplete preface does not count.
+    // A partial preface still counts against the limit.
     silent[0].write_all(b"PRI").await.unwrap();
     let mut one_more = connect().await;
     let closed = timeout(WAIT_TIMEOUT, one_more.read_to_end(&mut Vec::new())).await;
-    assert!(closed.is_ok(), "one more was let in");
+    assert!(closed.is_ok(), "a connection over the limit was accepted");
     let (first, last) = (0, MAX_SILENT_CONNECTIONS - 1);
     // An accepted connection would only close on its timeout, after the earlier ones. Those are
     // still open, so it was rejected immediately.
-    assert!(silent[last].try_read(&mut [0; 16]).is_err(), "those before were not spared");
+    assert!(silent[last].try_read(&mut [0; 16]).is_err(), "an earlier connection was closed");
 
     for number in [first, last] {
         let mut received = Vec::new();
         let ended = silent[number].read_to_end(&mut received);
-        assert!(timeout(WAIT_TIMEOUT, ended).await.is_ok(), "{number} is still there");
+        assert!(timeout(WAIT_TIMEOUT, ended).await.is_ok(), "connection {number} did not time out");
     }
     drop(silent);
     let endpoint = tonic::transport::Endpoint::from_shared(format!("http://127.0.0.1:{port}"));

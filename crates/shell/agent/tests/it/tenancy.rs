@@ -78,7 +78,7 @@ async fn a_definition_for_another_partition_names_its_file() {
         let (args, config) = load(&["-config-file", path.to_str().unwrap()]).unwrap();
         let error = Agent::start(args, config).await.unwrap_err().to_string();
         assert!(
-            error.contains("partition \"dev\" is not this agent's, which is \"ops\""),
+            error.contains("partition \"dev\" does not match the agent's partition \"ops\""),
             "{error}"
         );
         assert!(error.contains(&format!("({} line 2)", path.display())), "{error}");

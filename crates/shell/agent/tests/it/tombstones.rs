@@ -44,7 +44,7 @@ impl RestartableCluster {
         let deadline = Instant::now() + WAIT_TIMEOUT;
         while agent.server().wait_ready().await.is_err() || !agent.server().certificate().is_ready()
         {
-            assert!(Instant::now() < deadline, "the server never got ready");
+            assert!(Instant::now() < deadline, "timed out waiting for the server to become ready");
             tokio::task::yield_now().await;
         }
         agent
@@ -62,7 +62,7 @@ async fn wait_for_termination(server: &Server, peer: &str) {
     wait_for_web(server, peer, &[]).await;
     let deadline = Instant::now() + WAIT_TIMEOUT;
     while !server.store().all_peerings()[0].peering.peer_ca_pems.is_empty() {
-        assert!(Instant::now() < deadline, "the certificates of the peer are still there");
+        assert!(Instant::now() < deadline, "the peer's CA certificates were not removed");
         tokio::task::yield_now().await;
     }
 }
@@ -141,7 +141,8 @@ async fn offline_peer_imports_are_counted_after_restart() {
     let Some(row) = read.result.into_value() else { panic!("no peering") };
     assert_eq!(row.peering.stream_status.imported_services, ["web".into()]);
 
-    // Every read of imported rows runs this query, so it must not count them.
+    // Every read of imported rows runs this query, so it must skip the cost of listing the imported
+    // services.
     let state = query::PeerState { scope: Scope::peer("default", "alpha") };
     let read = client.query(&Caller::Agent, &state, ReadOptions::default()).await.unwrap();
     let Some(short) = read.result.into_value() else { panic!("no peering") };

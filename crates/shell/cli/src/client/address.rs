@@ -127,7 +127,7 @@ mod tests {
         );
         for text in ["8500", "http://8500", "https://8500/x"] {
             let error = Address::parse(text, false).unwrap_err().to_string();
-            assert_eq!(error, "8500 is a port: write 127.0.0.1:8500", "{text}");
+            assert_eq!(error, "8500 is only a port; use host:port, such as 127.0.0.1:8500", "{text}");
         }
         for text in ["", "x:y", "a:1:2", "[::1", "[::1]x", "http://x:99999"] {
             assert!(

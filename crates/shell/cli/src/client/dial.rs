@@ -95,7 +95,7 @@ async fn maybe_wrap_tls(
     let Some(tls) = tls else { return Ok(Box::new(stream)) };
     let name = options.tls.server_name.as_deref().unwrap_or(host);
     let name = ServerName::try_from(name.to_owned())
-        .map_err(|_| format!("tls: {name:?} is not a server name"))?;
+        .map_err(|_| format!("tls: invalid server name {name:?}"))?;
     match TlsConnector::from(Arc::clone(tls)).connect(name, stream).await {
         Ok(stream) => Ok(Box::new(stream)),
         Err(error) => Err(format!("tls: {}", describe_tls_error(options, &error))),
@@ -107,7 +107,7 @@ fn describe_tls_error(options: &ClientOptions, error: &std::io::Error) -> String
     match error.get_ref().and_then(|error| error.downcast_ref()) {
         Some(rustls::Error::InvalidMessage(_)) => {
             let host = &options.address.host;
-            format!("the server speaks plain HTTP at {host}: use http://{host}")
+            format!("the server at {host} does not use TLS; use http://{host}")
         }
         Some(error) => pki::describe_verification_error(error).unwrap_or_else(|| error.to_string()),
         None => error.to_string(),

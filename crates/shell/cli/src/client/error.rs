@@ -12,11 +12,11 @@ pub(crate) enum ClientError {
     )]
     CredentialsInAddress,
     #[error(
-        "{0:?} is not an address; use host:port, http://host:port, https://host:port or unix:///path"
+        "invalid address {0:?}; use host:port, http://host:port, https://host:port or unix:///path"
     )]
     BadAddress(String),
     /// The address is a bare port, which would be mistaken for a host name.
-    #[error("{0} is a port: write 127.0.0.1:{0}")]
+    #[error("{0} is only a port; use host:port, such as 127.0.0.1:{0}")]
     OnlyPort(String),
     /// A boolean environment variable has an invalid value.
     #[error("the environment variable {name} is {value:?}; use true or false")]

@@ -1,4 +1,4 @@
-//! Reaches an HTTPS server that is not an agent through the proxy that `HTTPS_PROXY` names.
+//! Tunnels HTTPS connections to third-party servers through the proxy set in `HTTPS_PROXY`.
 //!
 //! [`connector::proxy::tunnel`] is not used because its errors omit the proxy's status code, which
 //! the CLI prints.
@@ -57,7 +57,7 @@ pub(super) async fn open(
     while !head.ends_with(b"\r\n\r\n") {
         if head.len() == MAX_RESPONSE_HEAD_BYTES {
             return Err(format!(
-                "proxy: its response is longer than {MAX_RESPONSE_HEAD_BYTES} bytes"
+                "proxy: response headers exceed {MAX_RESPONSE_HEAD_BYTES} bytes"
             ));
         }
         head.push(stream.read_u8().await.map_err(failed)?);

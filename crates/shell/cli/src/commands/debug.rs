@@ -171,7 +171,7 @@ impl Debug {
             .chain([METRICS, LOGS, PROFILES])
             .collect();
         if let Some(other) = self.capture.iter().find(|target| !known.contains(&target.as_str())) {
-            return Err(format!("target not found: {other}; there are {}", known.join(", ")));
+            return Err(format!("target not found: {other}; valid targets are {}", known.join(", ")));
         }
         if self.capture.is_empty() {
             self.capture = known.into_iter().map(str::to_owned).collect();
@@ -302,7 +302,7 @@ impl OutputDir {
     }
 
     /// Creates the archive file next to the directory. This happens before the capture, so that an
-    /// existing file fails early; the directory is then removed.
+    /// existing file is detected early. On failure, the still empty directory is removed.
     fn archive(&self) -> io::Result<File> {
         let mut name = self.0.clone().into_os_string();
         name.push(".tar.gz");

@@ -83,7 +83,7 @@ impl Subcommand for Exec {
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let job = self.job(call)?;
         self.filters.validate()?;
-        let mut interrupt = Interrupt::listen().context("Error waiting for signals")?;
+        let mut interrupt = Interrupt::listen().context("Error installing signal handlers")?;
         let client = call.client(&ClientFlags { stale: false, ..self.http.clone() })?;
         let created = interrupt
             .run_until_interrupted(Session::create(&client, "Remote Exec", "delete"))
@@ -96,7 +96,7 @@ impl Subcommand for Exec {
             biased;
             () = interrupt.wait() => Ok(Report::silent().exit(1)),
             outcome = self.run_job(call, &client, &session, &job_prefix, job) => outcome,
-            () = session.renew_until_lost(&client) => Err(Failure::new("the session has ended")),
+            () = session.renew_until_lost(&client) => Err(Failure::new("the session was invalidated")),
         };
         // Destroy the session first, so that no agent can write after the keys are deleted.
         session.destroy(&client).await;

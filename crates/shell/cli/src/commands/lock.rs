@@ -125,7 +125,7 @@ impl Subcommand for Lock {
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let prefix = self.validate(&call.args)?;
-        let mut interrupt = Interrupt::listen().context("Error waiting for signals")?;
+        let mut interrupt = Interrupt::listen().context("Error installing signal handlers")?;
         let client = self.client(call)?;
         let probe = interrupt.run_until_interrupted(client.get("/v1/agent/self").send_ok()).await;
         probe
@@ -222,7 +222,7 @@ impl Lock {
         let deadline = acquire_timeout.map(|acquire_timeout| Instant::now() + acquire_timeout);
         let acquired = tokio::select! {
             acquired = lock.acquire(client, &session.id, deadline) => acquired,
-            () = session_lost.notified() => Err(Failure::new("the session has ended")),
+            () = session_lost.notified() => Err(Failure::new("the session was invalidated")),
             () = interrupt.wait() => Ok(false),
         };
         if !acquired.context("Lock acquisition failed")? {

@@ -95,9 +95,9 @@ impl Rtt {
     }
 }
 
-/// Returns the agent's coordinate unless `known` already has it: an agent publishes it to the
-/// catalog only some seconds after starting. Also returns `None` if the token may not read the
-/// agent.
+/// Returns the agent's coordinate, unless `coordinates` already contains it: an agent publishes its
+/// coordinate to the catalog only some seconds after starting. Also returns `None` if the agent's
+/// coordinate cannot be read, for example for lack of permission.
 async fn agent_coordinate(
     client: &Client,
     known: &[Arc<NodeCoordinate>],

@@ -50,14 +50,14 @@ pub(crate) const CERT: HelpPage = HelpPage {
 fn lifetime(days: i64) -> Result<Duration, Failure> {
     match u64::try_from(days) {
         Ok(days) if days > 0 => Ok(Duration::from_secs(days.saturating_mul(86_400))),
-        _ => Err(Failure::new(format!("-days is {days}: it must be at least 1"))),
+        _ => Err(Failure::new(format!("invalid -days {days}: must be at least 1"))),
     }
 }
 
 /// Validates a name that will appear in certificates and file names.
 fn require_name(flag: &str, name: &str) -> Result<(), Failure> {
     if name.contains(':') || pki::server_name(name).is_err() {
-        let text = format!("-{flag} is {name:?}: use letters, digits, - and _, with dots between");
+        let text = format!("invalid -{flag} {name:?}: use dot-separated labels of letters, digits, - and _");
         return Err(Failure::new(text));
     }
     Ok(())

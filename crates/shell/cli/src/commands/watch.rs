@@ -100,7 +100,7 @@ impl Subcommand for Watch {
             return Err(Failure::new(format!("Watch type must be specified\n\n{page}")));
         }
         let query = self.query()?;
-        let mut interrupt = Interrupt::listen().context("Error waiting for signals")?;
+        let mut interrupt = Interrupt::listen().context("Error installing signal handlers")?;
         let client = call.client(&self.http)?;
         tokio::select! {
             () = interrupt.wait() => Ok(Report::silent()),
@@ -167,7 +167,7 @@ impl Watch {
                     failures = failures.saturating_add(1);
                     seen.reset_index();
                     let pause = backoff(failures);
-                    call.print_stderr(&format!("{context}: {error}; trying again in {pause:?}"));
+                    call.print_stderr(&format!("{context}: {error}; retrying in {pause:?}"));
                     tokio::time::sleep(pause).await;
                 }
             }

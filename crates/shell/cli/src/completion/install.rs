@@ -106,13 +106,14 @@ fn shell_files(environment: &Environment, binary: &Path) -> Result<Vec<ShellFile
         shell_files.push(ShellFile { name, path, text: fish_script(&binary), is_dedicated: true });
     }
     if shell_files.is_empty() {
-        let text = "Found no ~/.bashrc, ~/.zshrc or ~/.config/fish: create the one for your shell and try again";
+        let text = "No ~/.bashrc, ~/.zshrc or ~/.config/fish found; create the one for your shell and try again";
         return Err(Failure::new(text));
     }
     Ok(shell_files)
 }
 
-/// fish has no `complete -C`, so this function sets `COMP_LINE` itself.
+/// Returns the completion script for fish. Fish has no `complete -C`, so the script sets
+/// `COMP_LINE` itself.
 fn fish_script(binary: &str) -> String {
     format!(
         "function __consul_candidates\n    \
@@ -177,7 +178,7 @@ fn write(shell_file: &ShellFile, text: &[u8]) -> Result<(), Failure> {
 }
 
 fn update_error(shell_file: &ShellFile, error: &io::Error) -> Failure {
-    Failure::new(format!("Error changing {}: {}", shell_file.name, reason(error)))
+    Failure::new(format!("Error updating {}: {}", shell_file.name, reason(error)))
 }
 
 #[cfg(test)]

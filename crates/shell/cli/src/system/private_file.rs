@@ -60,7 +60,7 @@ impl PrivateFile {
         let (owner, user) = (fs::symlink_metadata(path)?.uid(), rustix::process::geteuid());
         if may_be_planted(directory.mode(), owner, user.as_raw()) {
             return Err(io::Error::other(
-                "it is another user's pipe or device in a world-writable directory; choose another path",
+                "the path is a pipe or device owned by another user in a world-writable directory; choose another path",
             ));
         }
         let stdout = File::from(io::stdout().as_fd().try_clone_to_owned()?);
@@ -116,8 +116,8 @@ fn create_new(path: &Path) -> io::Result<File> {
     OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(path)
 }
 
-/// Returns `true` if another user could have planted a pipe or symlink there, as in `/tmp`, to
-/// capture the secret.
+/// Returns `true` if the target is in a world-writable directory, such as `/tmp`, and is owned by
+/// neither the current user nor root. Its owner could have created it to capture the secret.
 const fn may_be_planted(directory_mode: u32, owner: u32, user: u32) -> bool {
     directory_mode & 0o002 != 0 && owner != user && owner != 0
 }

@@ -37,11 +37,11 @@ fn warns_if_intention_source_peer_lacks_export() {
         stderr: format!("Warning: backend-service is not exported to cluster-02 ({reason})\n"),
         ..written()
     };
-    let other = with_warning("exported-services/default has: service-name");
+    let other = with_warning("exported-services/default lists: service-name");
     assert_eq!(write(exports("service-name", "cluster-02")), other);
-    let other_peer = with_warning("exported-services/default has: backend-service");
+    let other_peer = with_warning("exported-services/default lists: backend-service");
     assert_eq!(write(exports("backend-service", "cluster-03")), other_peer);
-    let none = with_warning("there is no entry exported-services/default");
+    let none = with_warning("config entry exported-services/default does not exist");
     assert_eq!(write(MockResponse::new("GET", path, 404, "")), none);
 }
 

@@ -83,7 +83,7 @@ fn profiles_use_consul_names_and_require_pprof_access() {
     assert_eq!(names(&dir.join(&all[0])), ["goroutine.prof", "heap.prof"]);
     assert!(server.request_lines().contains(&"GET /debug/pprof/profile?seconds=1".to_owned()));
 
-    for (status, hint) in [(404, "Set enable_debug to true"), (403, "The token needs operator = ")]
+    for (status, hint) in [(404, "Set enable_debug to true"), (403, "Profiling requires a token with operator = ")]
     {
         let server = MockServer::start(vec![agent_self(), cmdline_probe(status)]);
         let run = Run::against(&server).directory(scratch.path());

@@ -23,7 +23,7 @@ fn intentional_difference(command: &Command) -> Option<Outcome> {
     }
     if line == "peering delete -name absent" {
         // We point out that the peering did not exist.
-        let stderr = "There was no peering with name absent; nothing changed.\n".to_owned();
+        let stderr = "No peering with name absent exists; nothing changed.\n".to_owned();
         return Some(Outcome { stderr, ..command.expected() });
     }
     if line == "config write seed-verbatim.hcl" {

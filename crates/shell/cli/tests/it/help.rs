@@ -117,7 +117,7 @@ fn reports_unimplemented_commands() {
     ] {
         let (exit, stdout, stderr) = consul(line);
         assert_eq!((exit, stdout.as_str()), (127, ""));
-        let text = format!("`consul {command}` is not part of this version of Proconsul yet.\n");
+        let text = format!("`consul {command}` is not supported by this version of Proconsul.\n");
         assert_eq!(stderr, text);
     }
 }

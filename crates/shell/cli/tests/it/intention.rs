@@ -178,5 +178,5 @@ fn deleting_missing_intention_prints_notice() {
     let server = MockServer::start(vec![absent, MockResponse::delete(EXACT_PATH, true)]);
     let outcome = intention(&Run::against(&server), &["delete", "web", "db"]);
     assert_eq!((outcome.exit, &*outcome.stdout), (0, ""));
-    assert!(outcome.stderr.starts_with("There was no intention from \"web\" to \"db\""));
+    assert!(outcome.stderr.starts_with("No intention from \"web\" to \"db\" exists"));
 }

@@ -121,7 +121,7 @@ fn validates_service_arguments() {
         ),
         (
             &["register", "-name=x", "-tagged-address=wan=a"],
-            "Invalid Tagged Address: \"a\" is not host:port",
+            "Invalid Tagged Address: invalid address \"a\"; expected host:port",
         ),
         (
             &["register", "f.txt"],
@@ -268,7 +268,7 @@ fn validate_checks_files_without_an_agent() {
         (&b"service { port = 1 }"[..], "services[0]: Missing service name (more.hcl line 1)"),
         (
             b"# gr\xfcn",
-            "failed to parse more.hcl: At 1:5: the bytes are not UTF-8 but look like Latin-1 or Windows-1252: save the text as UTF-8",
+            "failed to parse more.hcl: At 1:5: invalid UTF-8, possibly Latin-1 or Windows-1252: save the text as UTF-8",
         ),
     ] {
         std::fs::write(scratch.path().join("more.hcl"), text).unwrap();

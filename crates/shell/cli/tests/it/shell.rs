@@ -22,7 +22,7 @@ fn install_adds_one_line_and_preserves_startup_files() {
     let run = Run::default().variable("HOME", home.path().to_str().unwrap());
     let no_shell_files = run.consul(&["-autocomplete-install"]);
     assert!(
-        no_shell_files.exit == 1 && no_shell_files.stderr.starts_with("Found no ~/.bashrc"),
+        no_shell_files.exit == 1 && no_shell_files.stderr.starts_with("No ~/.bashrc, ~/.zshrc"),
         "{no_shell_files:?}"
     );
 

@@ -21,7 +21,7 @@ fn creates_and_reads_namespace() {
     assert_eq!(server.requests()[0].json(), body);
     let text = format!("{text}Create Index: 3\nModify Index: 4\n");
     assert_eq!(run.consul(&["namespace", "read", "-meta", "team-1"]), success(&text));
-    let text = "There is no namespace \"nope\"\n";
+    let text = "No such namespace: \"nope\"\n";
     assert_eq!(run.consul(&["namespace", "read", "nope"]), failure(1, text));
     let text = "Missing required '-name' flag\n";
     assert_eq!(run.consul(&["namespace", "create"]), failure(1, text));

@@ -57,14 +57,14 @@ fn tls_rejects_invalid_flags_before_writing() {
         (&["cert", "create"][..], kind_error),
         (&["cert", "create", "-server", "-cli"], kind_error),
         (&["cert", "create", "-cli", "-node=a"], "-node requires -server"),
-        (&["cert", "create", "-cli", "-days=0"], "-days is 0: it must be at least 1"),
+        (&["cert", "create", "-cli", "-days=0"], "invalid -days 0: must be at least 1"),
         (
             &["cert", "create", "-client", "-additional-ipaddress=a"],
             "-additional-ipaddress \"a\" is not an IP address",
         ),
         (
             &["ca", "create", "-domain=../x"],
-            "-domain is \"../x\": use letters, digits, - and _, with dots between",
+            "invalid -domain \"../x\": use dot-separated labels of letters, digits, - and _",
         ),
     ] {
         let outcome = run.consul(&[&["tls"], line].concat());

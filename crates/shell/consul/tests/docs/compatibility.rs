@@ -129,7 +129,8 @@ fn write_settings(page: &mut String) {
     }
 }
 
-/// Returns a table cell: absent with the reason, or the same or different, with any extra methods.
+/// Returns the status cell of an endpoint or command: `absent` with the reason, or `same` or
+/// `differs` followed by any extra methods.
 fn status_cell(name: &str, implemented: Option<(bool, Vec<String>)>) -> String {
     let Some((differs, extra)) = implemented else {
         let reason = absent().get(name).copied();

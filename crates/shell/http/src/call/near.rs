@@ -8,7 +8,7 @@ use state::query;
 
 use crate::{call::Call, error::HttpError, response::reply::Reply};
 
-/// The reference node for sorting by distance.
+/// Sorts rows by their distance from a reference node.
 pub(crate) struct Near<'c> {
     call: &'c Call,
     node: Str,
@@ -34,8 +34,8 @@ impl Near<'_> {
 }
 
 impl Call {
-    /// Returns the reference node. Returns `None` without `?near`, and for imported rows, which
-    /// have no coordinates.
+    /// Returns a sorter for the node in `?near`. Returns `None` without `?near`, and for imported
+    /// rows, which have no coordinates.
     pub(crate) fn near(&self) -> Result<Option<Near<'_>>, HttpError> {
         let node = match self.params.get("near") {
             "" => return Ok(None),

@@ -24,8 +24,8 @@ use crate::{
 const MAX_TROUBLE_CHARS: usize = 400;
 
 impl Call {
-    /// Adds the peering headers if the request has `?peer=`. `rows` is the query metadata of the
-    /// imported rows.
+    /// Adds the peering headers if the request has `?peer=` and the caller may see the peering.
+    /// `rows` is the query metadata of the imported rows.
     pub(crate) async fn with_peer_meta(
         &self,
         reply: Reply,
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn omits_age_if_peer_was_never_heard() {
+    fn omits_age_if_peer_was_never_contacted() {
         assert_eq!(headers(PeeringState::Pending, None), ["PENDING"]);
     }
 }

@@ -66,8 +66,9 @@ impl Call {
         self.read_cached(query, (TypeId::of::<Q>(), query)).await
     }
 
-    /// Serves a query from the local store if the same key was requested recently (a cache hit),
-    /// and otherwise with the request's read options.
+    /// Serves a query from the local store if the same key was requested recently and the data is
+    /// within the request's `max-age` (a cache hit). Otherwise runs it with the request's read
+    /// options.
     pub(crate) async fn read_cached<Q: RpcQuery>(
         &self,
         query: &Q,
@@ -125,8 +126,8 @@ impl Call {
         self.query_as(&self.caller, query, request).await
     }
 
-    /// Like [`Self::ask`], as another caller. Lets the agent look up supplementary data that the
-    /// client could not query itself.
+    /// Like [`Self::query`], but on behalf of `caller`. Lets the agent look up supplementary data
+    /// that the client could not query itself.
     pub(crate) async fn query_as<Q: RpcQuery>(
         &self,
         caller: &Caller,

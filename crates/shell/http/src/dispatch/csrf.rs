@@ -13,8 +13,8 @@ use crate::error::HttpError;
 /// The Fetch Metadata header that classifies a request's initiator. Browsers send it only to HTTPS
 /// and loopback addresses.
 const SEC_FETCH_SITE: &str = "sec-fetch-site";
-/// The original host, if a reverse proxy replaces `Host`. A cross-origin page cannot set it,
-/// because that requires a preflight request, which fails.
+/// The header that carries the original host if a reverse proxy replaces `Host`. A cross-origin
+/// page cannot set it, because that requires a preflight request, which fails.
 const FORWARDED_HOST: &str = "x-forwarded-host";
 
 /// Rejects state-changing requests that originate from another site.
@@ -26,7 +26,7 @@ pub(crate) fn reject_cross_site_writes(request: &Parts) -> Result<(), HttpError>
     }
     Err(HttpError::new(
         http::StatusCode::FORBIDDEN,
-        "a page of another web site sent this request; to allow that, set the header Access-Control-Allow-Origin in http_config.response_headers; a reverse proxy must pass on Host or set X-Forwarded-Host",
+        "cross-site request rejected; to allow it, set Access-Control-Allow-Origin in http_config.response_headers; a reverse proxy must preserve Host or set X-Forwarded-Host",
     ))
 }
 

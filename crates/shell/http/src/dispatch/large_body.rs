@@ -6,7 +6,8 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use crate::{call::Call, endpoint::BodyType, error::HttpError};
 
-/// Checks the permission if the path determines it, and charges `size` bytes to the client.
+/// Checks `key:write` for a KV write, whose permission depends only on the path, and reserves
+/// `size` bytes of the client's body budget.
 pub(super) async fn admit(
     call: &Call,
     body_type: BodyType,

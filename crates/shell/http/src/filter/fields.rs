@@ -12,7 +12,7 @@ const fn field(name: &'static str, kind: Kind) -> Field {
 const STRING_LIST: Kind = List(&String);
 const STRING_MAP: Kind = Map(&String);
 
-/// `/v1/catalog/nodes`.
+/// Selectors for `/v1/catalog/nodes`.
 pub(crate) const NODE: &[Field] = &[
     field("ID", String),
     field("Node", String),
@@ -24,7 +24,7 @@ pub(crate) const NODE: &[Field] = &[
     field("Meta", STRING_MAP),
 ];
 
-/// `/v1/config/service-defaults`, the only kind of config entry that can be filtered.
+/// Selectors for `/v1/config/service-defaults`, the only kind of config entry that can be filtered.
 pub(crate) const SERVICE_DEFAULTS: &[Field] = &[
     field("Kind", String),
     field("Name", String),
@@ -101,7 +101,8 @@ const PEER_META: &[Field] =
     &[field("SNI", STRING_LIST), field("SpiffeID", STRING_LIST), field("Protocol", String)];
 const CONNECT: &[Field] = &[field("Native", Bool), field("PeerMeta", Object(PEER_META))];
 
-/// `/v1/catalog/node/…`, `/v1/catalog/node-services/…`, and `Service` of health rows.
+/// Selectors for `/v1/catalog/node/…`, `/v1/catalog/node-services/…`, and the `Service` field of
+/// health results.
 pub(crate) const NODE_SERVICE: &[Field] = &[
     field("Kind", String),
     field("ID", String),
@@ -121,10 +122,10 @@ pub(crate) const NODE_SERVICE: &[Field] = &[
     field("Namespace", String),
 ];
 
-/// `/v1/agent/services`.
+/// Selectors for `/v1/agent/services`.
 pub(crate) const AGENT_SERVICE: &[Field] = NODE_SERVICE;
 
-/// `/v1/catalog/service/…`, `/v1/catalog/connect/…`, `/v1/catalog/services`.
+/// Selectors for `/v1/catalog/service/…`, `/v1/catalog/connect/…` and `/v1/catalog/services`.
 pub(crate) const SERVICE_NODE: &[Field] = &[
     field("ID", String),
     field("Node", String),
@@ -173,7 +174,8 @@ const DEFINITION: &[Field] = &[
     field("AliasService", String),
 ];
 
-/// `/v1/health/node/…`, `/checks/…`, `/state/…`, `/v1/agent/checks`.
+/// Selectors for `/v1/health/node/…`, `/v1/health/checks/…`, `/v1/health/state/…` and
+/// `/v1/agent/checks`.
 pub(crate) const HEALTH_CHECK: &[Field] = &[
     field("Node", String),
     field("CheckID", String),
@@ -194,7 +196,7 @@ pub(crate) const HEALTH_CHECK: &[Field] = &[
     field("Namespace", String),
 ];
 
-/// `/v1/health/service/…`, `/v1/health/connect/…`.
+/// Selectors for `/v1/health/service/…` and `/v1/health/connect/…`.
 pub(crate) const CHECK_SERVICE_NODE: &[Field] = &[
     field("Node", Object(NODE)),
     field("Service", Object(NODE_SERVICE)),
@@ -203,7 +205,7 @@ pub(crate) const CHECK_SERVICE_NODE: &[Field] = &[
 
 const SERVICE_CHECK: &[Field] = &[field("ID", String), field("Namespace", String)];
 
-/// `/v1/session/…`.
+/// Selectors for `/v1/session/…`.
 pub(crate) const SESSION: &[Field] = &[
     field("ID", String),
     field("Name", String),
@@ -218,7 +220,7 @@ pub(crate) const SESSION: &[Field] = &[
     field("Namespace", String),
 ];
 
-/// `/v1/agent/members`.
+/// Selectors for `/v1/agent/members`.
 pub(crate) const MEMBER: &[Field] = &[
     field("Name", String),
     field("Addr", String),
@@ -233,7 +235,7 @@ pub(crate) const MEMBER: &[Field] = &[
     field("DelegateCur", Int),
 ];
 
-/// `/v1/connect/intentions`.
+/// Selectors for `/v1/connect/intentions`.
 pub(crate) const INTENTION: &[Field] = &[
     field("ID", String),
     field("Description", String),

@@ -32,9 +32,9 @@ const MAX_SIMPLE_TIME: Duration = Duration::from_millis(500);
 /// Maximum processing time per request, excluding time spent queued.
 const MAX_TIME: Duration = Duration::from_secs(10);
 
-/// Filters within the inline limits for their patterns and for each row.
+/// The queue for filters whose pattern memory and per-row cost are within the inline limits.
 static SIMPLE_FILTERS: LazyLock<Queue> = LazyLock::new(Queue::new);
-/// All other filters.
+/// The queue for filters that exceed the inline limits or [`MAX_SIMPLE_TIME`].
 static COSTLY_FILTERS: LazyLock<Queue> = LazyLock::new(Queue::new);
 
 /// A FIFO queue of filters that take turns on blocking threads.
@@ -121,7 +121,7 @@ async fn run_costly<T: Serialize + Send + 'static>(
     while !rows.pending.is_empty() {
         if spent >= max_time {
             return Err(HttpError::bad_request(format!(
-                "the filter needs more than {} s of processing time; simplify it, or query fewer rows",
+                "filter exceeded the processing time limit of {} s; simplify it or query fewer rows",
                 max_time.as_secs()
             )));
         }
@@ -129,10 +129,10 @@ async fn run_costly<T: Serialize + Send + 'static>(
         (rows, filter) =
             take_turn(&COSTLY_FILTERS, &mut spent, advance).await?.map_err(|stop| match stop {
                 EvalError::TooCostly(cause) => {
-                    HttpError::bad_request(format!("the filter is too costly for a row: {cause}"))
+                    HttpError::bad_request(format!("filter is too expensive to evaluate: {cause}"))
                 }
                 EvalError::Failed(cause) => {
-                    HttpError::internal(format!("a row cannot be filtered: {cause}"))
+                    HttpError::internal(format!("failed to serialize a row for filtering: {cause}"))
                 }
             })?;
     }
@@ -189,7 +189,7 @@ mod tests {
     use super::*;
 
     static FIELDS: [Field; 1] = [Field::new("Name", Kind::String)];
-    /// Too costly to run inline for a name of 1,000 bytes.
+    /// An expression that is too costly to run inline on a name of 1,000 bytes.
     const COSTLY: &str = "Name matches `^a|[bc]{200}d`";
 
     /// A row that records the threads on which it is serialized.

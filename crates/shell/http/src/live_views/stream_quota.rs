@@ -30,11 +30,11 @@ pub(crate) enum Share {
     Listener,
 }
 
-/// The number of open streams in each share. Shares without any are removed.
+/// The number of open streams in each quota scope. Scopes without streams are removed.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct StreamQuota(Arc<Mutex<BTreeMap<Share, usize>>>);
 
-/// Counts as one stream until it is dropped.
+/// A permit for one stream, released on drop.
 #[derive(Debug)]
 pub(crate) struct StreamPermit {
     quota: StreamQuota,
@@ -53,8 +53,8 @@ impl Share {
     fn exhausted(&self) -> HttpError {
         let too_many = StatusCode::TOO_MANY_REQUESTS;
         let (status, scope, remedy) = match self {
-            Self::Token(_) => (too_many, "with this token", "close some"),
-            Self::Address(_) => (too_many, "from this address", "close some"),
+            Self::Token(_) => (too_many, "with this token", "close some pages"),
+            Self::Address(_) => (too_many, "from this address", "close some pages"),
             Self::Anonymous => (too_many, "without a token", "log in"),
             Self::Listener => (StatusCode::SERVICE_UNAVAILABLE, "on this agent", "try again later"),
         };
@@ -67,7 +67,7 @@ impl Share {
 }
 
 impl StreamQuota {
-    /// Counts a stream against `shares` and the listener's limit.
+    /// Counts a stream against the given scopes and the listener's limit.
     ///
     /// # Errors
     /// Fails with the first limit that is exhausted.

@@ -63,7 +63,7 @@ where
         return Ok(ReceivedBody::TooLarge { size: declared, limit });
     }
     let read_error = |error: B::Error| {
-        HttpError::bad_request(format!("the request's body did not arrive whole: {error}"))
+        HttpError::bad_request(format!("failed to read the request body: {error}"))
     };
     let read = async {
         let (mut bytes, mut size) = (BytesMut::new(), 0);
@@ -100,7 +100,7 @@ where
     let mibs = u32::try_from(limit >> 20).unwrap_or(u32::MAX);
     let timeout = RECEIVE_TIMEOUT.saturating_add(TIMEOUT_PER_MIB.saturating_mul(mibs));
     tokio::time::timeout(timeout, read).await.unwrap_or_else(|_| {
-        let text = format!("the request's body did not arrive within {} s", timeout.as_secs());
+        let text = format!("timed out reading the request body after {} s", timeout.as_secs());
         Err(HttpError::new(StatusCode::REQUEST_TIMEOUT, text))
     })
 }
@@ -216,7 +216,7 @@ mod tests {
             .map_err(|error| error.to_string())
     }
 
-    /// peering/T-28
+    /// Covers peering/T-28.
     #[test]
     fn accepts_any_key_spelling_and_rejects_unknown_keys() {
         for body in [r#"{"PeerName":"a"}"#, r#"{"peername":"a"}"#, r#" {"peer_name":"a"}"#] {
@@ -273,7 +273,7 @@ mod tests {
     async fn stalled_body_times_out() {
         let failure = receive(Stalled, 5, async { Ok(()) }).await.unwrap_err();
         assert_eq!(failure.status, StatusCode::REQUEST_TIMEOUT);
-        assert_eq!(failure.text, "the request's body did not arrive within 60 s");
+        assert_eq!(failure.text, "timed out reading the request body after 60 s");
     }
 
     #[tokio::test]

@@ -18,7 +18,7 @@ use crate::error::HttpError;
 /// 250 bodies of the default maximum size, which is what one HTTP/2 connection can carry at once.
 const MAX_BYTES_PER_CLIENT: usize = 256 << 20;
 
-/// A client's address and the accessor ID of its token, where it has them.
+/// A client's IP address and its token's accessor ID. Either may be absent.
 pub(crate) type ClientKey = (Option<IpAddr>, Option<Str>);
 
 /// The budgets of the clients that are sending large bodies.
@@ -42,7 +42,7 @@ impl BodyBudgets {
         });
         budget.try_acquire_many_owned(u32::try_from(size).unwrap_or(u32::MAX)).map_err(|_| {
             let text = format!(
-                "this client is sending more than {} MiB of request bodies at once; retry when some have been sent",
+                "this client has more than {} MiB of request bodies in flight; retry after some requests complete",
                 MAX_BYTES_PER_CLIENT >> 20
             );
             HttpError::new(StatusCode::TOO_MANY_REQUESTS, text)

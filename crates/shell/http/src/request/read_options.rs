@@ -94,7 +94,7 @@ impl ReadRequest {
         Self { consistency: Consistency::Default, max_stale: None, ..self }
     }
 
-    /// Returns the wait time, or the endpoint's own `default` if `?wait` is `absent`.
+    /// Returns the wait time, or the endpoint's `default` if the request has no `?wait`.
     pub(crate) const fn wait_or(&self, default: Duration, absent: bool) -> Duration {
         if absent { default } else { self.wait }
     }
@@ -136,7 +136,7 @@ pub(crate) fn require_local_datacenter(requested: &str, local: &str) -> Result<(
     }
 }
 
-/// Parses a duration; a negative one is treated as absent.
+/// Parses `?wait`. A negative duration yields zero, which selects the default wait time.
 fn wait(text: &str) -> Option<Duration> {
     let duration: GoDuration = text.parse().ok()?;
     Some(duration.to_std().unwrap_or_default())

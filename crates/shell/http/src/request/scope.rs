@@ -149,7 +149,8 @@ impl ScopeResolver<'_> {
             requested.partition.as_ref().filter(|named| named.name != agent_partition)
         {
             return Err(named.source.invalid(&format!(
-                "this agent is in partition {agent_partition:?}; ask an agent in partition {:?}",
+                "this agent is in partition {agent_partition:?}; send the request to an agent \
+                 in partition {:?}",
                 &*named.name,
             )));
         }
@@ -176,7 +177,7 @@ impl ScopeResolver<'_> {
             return Ok(name);
         }
         if let Some(named) = named.filter(|_| &*name == ALL_PARTITIONS) {
-            let problem = "\"*\" stands for all partitions; this needs the name of one";
+            let problem = "the wildcard \"*\" is not allowed here; specify a single partition";
             return Err(named.source.invalid(problem));
         }
         let name = model::sanitize_name(&name);
@@ -185,7 +186,7 @@ impl ScopeResolver<'_> {
         );
         Err(match named {
             Some(named) => named.source.invalid(&problem),
-            None => HttpError::bad_request(format!("this agent's own {problem}")),
+            None => HttpError::bad_request(format!("this agent's {problem}")),
         })
     }
 
@@ -205,7 +206,7 @@ impl ScopeResolver<'_> {
                 return Ok(tenancy);
             }
             return Err(
-                source.invalid("\"*\" stands for all namespaces; this needs the name of one")
+                source.invalid("the wildcard \"*\" is not allowed here; specify a single namespace")
             );
         }
         // A peer's namespace need not exist locally. Writes always go to local data, even with

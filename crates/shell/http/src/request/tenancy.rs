@@ -148,7 +148,8 @@ fn merge_name(
         Some(previous) => {
             let (label, (kind, key)) = (level.label, previous.source.parts());
             Err(source.invalid(&format!(
-                "{label} {name:?} differs from {label} {:?} of the {kind} {key:?}; name one",
+                "{label} {name:?} differs from {label} {:?} in the {kind} {key:?}; specify only \
+                 one",
                 &*previous.name,
             )))
         }
@@ -192,14 +193,14 @@ mod tests {
     fn conflict_error_names_both_sources() {
         assert_eq!(
             requested("partition=a", &[("x-consul-partition", "b")]).unwrap_err(),
-            r#"Invalid header: "X-Consul-Partition" - partition "b" differs from partition "a" of the query parameter "partition"; name one"#
+            r#"Invalid header: "X-Consul-Partition" - partition "b" differs from partition "a" in the query parameter "partition"; specify only one"#
         );
         assert!(requested("ns=default&ns=b", &[]).unwrap_err().contains("\"b\" differs"));
         let query = requested("ns=a", &[]).unwrap();
         let error = query.merge_body(BodyTenancy::new("", "b")).unwrap_err();
         assert_eq!(
             error.text,
-            r#"Invalid body: "Namespace" - namespace "b" differs from namespace "a" of the query parameter "ns"; name one"#
+            r#"Invalid body: "Namespace" - namespace "b" differs from namespace "a" in the query parameter "ns"; specify only one"#
         );
         assert_eq!(names(&query.merge_body(BodyTenancy::new("x", "A")).unwrap()), ["x", "a"]);
     }

@@ -37,17 +37,17 @@ impl Upload {
     /// Returns the next chunk, or `None` at the end of the body.
     pub(crate) async fn next_chunk(&mut self) -> Result<Option<Bytes>, HttpError> {
         let Ok(frame) = tokio::time::timeout(STALL_TIMEOUT, self.body().frame()).await else {
-            let text = format!("the request's body stalled for {} s", STALL_TIMEOUT.as_secs());
+            let text = format!("timed out reading the request body: no data received for {} s", STALL_TIMEOUT.as_secs());
             return Err(HttpError::new(StatusCode::REQUEST_TIMEOUT, text));
         };
         let frame = frame.transpose().map_err(|error| {
-            HttpError::bad_request(format!("the request's body did not arrive whole: {error}"))
+            HttpError::bad_request(format!("failed to read the request body: {error}"))
         })?;
         // Trailers have no data.
         Ok(frame.map(|frame| frame.into_data().unwrap_or_default()))
     }
 
-    /// See [`body::discard`].
+    /// Drains the body so that the client sees the response; see [`body::discard`].
     pub(crate) async fn discard(&mut self) {
         body::discard(self.body()).await;
     }
@@ -61,10 +61,10 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_stalled_upload_times_out() {
+    async fn stalled_upload_times_out() {
         let stalled = futures_util::stream::pending::<Result<Frame<Bytes>, String>>();
         let failure = Upload::new(StreamBody::new(stalled)).next_chunk().await.unwrap_err();
         assert_eq!(failure.status, StatusCode::REQUEST_TIMEOUT);
-        assert_eq!(failure.text, "the request's body stalled for 120 s");
+        assert_eq!(failure.text, "timed out reading the request body: no data received for 120 s");
     }
 }

@@ -103,7 +103,7 @@ pub(super) async fn set_token(call: Call) -> Result<Reply, HttpError> {
     let token = AgentTokenKind::from_name(&call.path_suffix)
         .ok_or_else(|| HttpError::not_found(format!("Token {:?} is unknown", call.path_suffix)))?;
     let agent = call.api.agent().clone();
-    // Blocking, because the token may be persisted to disk.
+    // Runs on a blocking thread, because the token may be persisted to disk.
     let set = tokio::task::spawn_blocking(move || {
         agent.agent_tokens().set(token, Secret::new(secret.to_string()))
     });

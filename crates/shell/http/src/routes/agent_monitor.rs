@@ -32,7 +32,7 @@ pub(super) async fn monitor(call: Call) -> Result<Reply, HttpError> {
     let as_json = call.flag("logjson")?;
     let agent = call.api.agent();
     let log = agent.log().ok_or_else(|| {
-        let text = "this process does not publish its log; read it where it is written";
+        let text = "log streaming is not available in this process; read its log output directly";
         HttpError::new(StatusCode::NOT_IMPLEMENTED, text)
     })?;
     let stopping = agent.stopping().clone();

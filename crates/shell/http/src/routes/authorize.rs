@@ -58,7 +58,7 @@ pub(super) async fn authorize(call: Call) -> Result<Reply, HttpError> {
     Ok(call.json(&Authorization::from(decision))?.with_cached(cached))
 }
 
-/// Rejects a URI that does not identify a service as a bad request.
+/// Returns a 400 error unless `uri` is the SPIFFE ID of a service.
 fn require_service_uri(uri: &str) -> Result<(), HttpError> {
     Err(HttpError::bad_request(match SpiffeId::parse(uri) {
         Some(SpiffeId::Service(_)) => return Ok(()),

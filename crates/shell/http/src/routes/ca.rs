@@ -67,7 +67,7 @@ async fn configure(call: &Call) -> Result<Reply, HttpError> {
     })?;
     if &*body.provider != PROVIDER {
         let text = format!(
-            "could not initialize provider: unknown CA provider {:?}; this version has \"{PROVIDER}\", the built-in one",
+            "could not initialize provider: unknown CA provider {:?}; only the built-in \"{PROVIDER}\" provider is supported",
             body.provider
         );
         return Err(HttpError::internal(text));

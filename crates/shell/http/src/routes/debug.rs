@@ -82,7 +82,8 @@ pub(super) async fn profile(call: Call) -> Result<Reply, HttpError> {
     }
 }
 
-/// Awaits a profile, but aborts on shutdown so as not to delay it.
+/// Awaits a profile. Fails with 503 if the agent stops first, so that profiling does not delay
+/// shutdown.
 async fn unless_stopping(
     call: &Call,
     profile: impl Future<Output = Result<Vec<u8>, ProfileError>>,
@@ -126,7 +127,7 @@ fn attachment(name: &str, profile: Vec<u8>) -> Reply {
 }
 
 fn encode_error(error: std::io::Error) -> HttpError {
-    HttpError::internal(format!("the profile cannot be written: {error}"))
+    HttpError::internal(format!("failed to encode the profile: {error}"))
 }
 
 impl From<ProfileError> for HttpError {

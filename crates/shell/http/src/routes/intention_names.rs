@@ -62,7 +62,7 @@ pub(super) fn caller(call: &Call, source: &str, allow_wildcard: bool) -> Result<
     match source.strip_prefix("peer:").and_then(|rest| rest.split_once('/')) {
         // An empty peer would otherwise select the local service.
         Some(("", _)) => {
-            Err(HttpError::bad_request("the peer in \"source\" is empty; write peer:NAME/service"))
+            Err(HttpError::bad_request("the peer name in \"source\" is empty; expected peer:NAME/service"))
         }
         Some((peer, rest)) => {
             let QualifiedName { name, namespace, .. } = QualifiedName::parse("source", rest)?;
@@ -91,10 +91,10 @@ pub(super) fn service(
     if let Some((peer, _)) = text.strip_prefix("peer:").and_then(|rest| rest.split_once('/')) {
         return Err(HttpError::bad_request(match parameter {
             "destination" => format!(
-                "destination {text:?} is a service of peer {peer:?}, and that cluster decides who may call it; manage and check its intentions there"
+                "destination {text:?} is a service of peer {peer:?}; manage and check its intentions in that cluster"
             ),
             _ => format!(
-                "{parameter} {text:?} is a service of a peer, and only local services can be matched; list the intentions with the filter SourcePeer == {peer:?}"
+                "{parameter} {text:?} is a service of a peer, but only local services can be matched; list the intentions with the filter SourcePeer == {peer:?}"
             ),
         }));
     }

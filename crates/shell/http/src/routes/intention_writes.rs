@@ -138,7 +138,7 @@ async fn put(call: &Call, mut pair: IntentionPair) -> Result<Reply, HttpError> {
         if in_body.is_empty() {
             *in_body = in_url.clone();
         } else if in_body != in_url {
-            let text = format!("{name} of the body is {in_body:?}, but that of the URL {in_url:?}");
+            let text = format!("{name} is {in_body:?} in the request body but {in_url:?} in the URL");
             return Err(HttpError::bad_request(text));
         }
     }
@@ -153,8 +153,8 @@ async fn put(call: &Call, mut pair: IntentionPair) -> Result<Reply, HttpError> {
     Ok(warn_of_jwt(call.json(&true)?, body.has_jwt))
 }
 
-/// Adds a warning if the body has a JWT requirement. It cannot be rejected, because responses
-/// include it and clients send them back.
+/// Adds a warning if the body has a JWT requirement. Such a body is not rejected, because responses
+/// include the field and clients send it back.
 fn warn_of_jwt(reply: Reply, has_jwt: bool) -> Reply {
     const WARNING: &str = "JWT is ignored here; set it in the service-intentions config entry";
     if has_jwt { reply.with_warning(WARNING) } else { reply }

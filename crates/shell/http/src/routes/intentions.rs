@@ -98,7 +98,7 @@ fn single_partition(services: &[Service]) -> Result<Str, HttpError> {
     partitions.dedup();
     match *partitions {
         [item] => Ok(item.clone()),
-        _ => Err(HttpError::bad_request("'name' parameters must name services of one partition")),
+        _ => Err(HttpError::bad_request("all 'name' parameters must refer to services in the same partition")),
     }
 }
 
@@ -133,7 +133,7 @@ pub(super) async fn callers(
     Ok(call.query(&mesh::CallersQuery { service }, request).await?.into_parts())
 }
 
-/// `cache_key` identifies the request for `?cached`.
+/// Runs an intention match query. `cache_key` identifies the request for `?cached`.
 async fn read_matches<Q: RpcQuery>(
     call: &Call,
     query: &Q,

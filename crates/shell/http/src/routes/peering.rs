@@ -112,8 +112,8 @@ pub(super) async fn get_or_delete(call: Call) -> Result<Reply, HttpError> {
     }
 }
 
-/// `GET /v1/peerings`, with or without a slash at the end; `?partition=*` lists those of every
-/// partition.
+/// `GET /v1/peerings`, with or without a trailing slash. `?partition=*` lists the peerings of all
+/// partitions.
 pub(super) async fn list(call: Call) -> Result<Reply, HttpError> {
     if !call.path_suffix.is_empty() {
         return Err(HttpError::not_found(UNKNOWN_ENDPOINT));

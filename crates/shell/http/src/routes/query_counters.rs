@@ -5,13 +5,13 @@ use model::CheckServiceNode;
 
 use crate::call::Call;
 
-/// The counter of all lookups, and that of lookups without a result.
+/// The names of two counters: all lookups, and lookups without a result.
 pub(super) type Counters = [&'static str; 2];
 
 /// The counters of `/v1/health/ingress`.
 pub(super) const INGRESS: Counters = ["health.ingress.query", "health.ingress.not-found"];
 
-/// The counters of a lookup in `/v1/health`.
+/// Returns the counter names for a lookup in `/v1/health`.
 pub(super) const fn health(connect: bool) -> Counters {
     match connect {
         true => ["health.connect.query", "health.connect.not-found"],
@@ -19,7 +19,7 @@ pub(super) const fn health(connect: bool) -> Counters {
     }
 }
 
-/// The counters of a lookup in `/v1/catalog`.
+/// Returns the counter names for a lookup in `/v1/catalog`.
 pub(super) const fn catalog(connect: bool) -> Counters {
     match connect {
         true => ["catalog.connect.query", "catalog.connect.not-found"],

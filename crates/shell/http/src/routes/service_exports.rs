@@ -89,7 +89,7 @@ async fn apply(call: &Call, command: Command) -> Result<(), HttpError> {
     if call.command(command).await?.is_done() {
         return Ok(());
     }
-    let text = "the stored version differs from the requested one; read the resource again";
+    let text = "version mismatch: the resource has changed; read it again and retry";
     Err(HttpError::new(StatusCode::CONFLICT, text))
 }
 

@@ -17,7 +17,7 @@ use crate::{
     response::reply::{ARCHIVE, Reply},
 };
 
-/// Maximum number of a restore's warnings in headers, and their maximum total size in bytes.
+/// Maximum number of restore warnings sent as headers, and their maximum total size in bytes.
 /// Clients and proxies reject a response with too many or too large headers.
 const MAX_WARNING_HEADERS: usize = 20;
 const MAX_WARNING_HEADER_BYTES: usize = 3_000;
@@ -105,6 +105,6 @@ fn restore_reply(warnings: &[String]) -> Reply {
 /// Parses `?node-grace`: the time for which restored nodes are kept if their agents do not rejoin.
 fn parse_node_grace(text: &str) -> Result<Duration, HttpError> {
     text.parse().ok().and_then(GoDuration::to_std).ok_or_else(|| {
-        HttpError::bad_request(format!("Invalid node-grace {text:?}: write a duration such as 24h"))
+        HttpError::bad_request(format!("Invalid node-grace {text:?}: expected a duration such as 24h"))
     })
 }

@@ -134,7 +134,7 @@ fn consistent_name(path: &Str, body: &Str) -> Result<Str, HttpError> {
         return Ok(path.clone());
     }
     Err(HttpError::bad_request(format!(
-        "Name of the body is {body:?}, but that of the URL {path:?}"
+        "Name is {body:?} in the request body but {path:?} in the URL"
     )))
 }
 

@@ -1,4 +1,4 @@
-//! `PUT /v1/txn`.
+//! `PUT /v1/txn`: atomic transactions.
 
 use agent::Rpc;
 use http::StatusCode;

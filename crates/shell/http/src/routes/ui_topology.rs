@@ -1,4 +1,4 @@
-//! `/v1/internal/ui/service-topology/NAME?kind=`.
+//! `/v1/internal/ui/service-topology/NAME?kind=`: the upstreams and downstreams of a service.
 
 use std::sync::Arc;
 

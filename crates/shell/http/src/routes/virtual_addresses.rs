@@ -55,6 +55,6 @@ pub(super) async fn assign(call: Call) -> Result<Reply, HttpError> {
             found: others.is_some(),
             unassigned_from: others.filter(|others| !others.is_empty()),
         }),
-        _ => Err(HttpError::internal("the store returned the reply of another command")),
+        _ => Err(HttpError::internal("unexpected result type from the state store")),
     }
 }

@@ -198,7 +198,7 @@ mod tests {
 
     use super::*;
 
-    /// acl/A-34
+    /// Covers acl/A-34.
     #[test]
     fn list_omits_expired_tokens() {
         let token = Token::new(&Tenancy::default(), "a".into(), Secret::default());

@@ -50,7 +50,7 @@ struct SelfConfig {
 }
 
 impl AgentSelf {
-    /// `services` and `checks` are the numbers of this agent's own services and checks.
+    /// Builds the response. `services` and `checks` count the agent's local registrations.
     pub(crate) fn new(agent: &Agent, services: usize, checks: usize) -> Self {
         let (config, node) = (agent.config(), agent.local().node());
         let ports = &agent.startup_config().ports;

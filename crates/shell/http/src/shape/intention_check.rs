@@ -9,7 +9,7 @@ use serde::Serialize;
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct IntentionCheckResponse {
     allowed: bool,
-    /// Present only with `?explain`, like `intentions`.
+    /// The reason for the decision. Present only with `?explain`, like `intentions`.
     #[serde(skip_serializing_if = "Option::is_none")]
     reason: Option<String>,
     /// The intentions that match the source. The first one decides, provided the source is known to

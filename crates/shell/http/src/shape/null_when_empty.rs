@@ -23,7 +23,8 @@ impl<T: Serialize> Serialize for NullWhenEmpty<'_, T> {
     }
 }
 
-/// Serializer adapter that forwards struct fields, replacing one with `null_field`.
+/// Serializer adapter that forwards struct fields, but writes `null` for the field named
+/// `null_field`.
 struct NullFieldSerializer<S> {
     to: S,
     null_field: &'static str,

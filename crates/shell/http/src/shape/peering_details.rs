@@ -16,7 +16,7 @@ pub(crate) struct PeeringDetails<'a> {
     trouble: Option<&'a str>,
     /// `true` once each side has received all of the other's exports.
     synced: bool,
-    /// `null` until the first message from the peer.
+    /// Age of the imported data; `null` until the first message from the peer.
     freshness: Option<Freshness>,
 }
 
@@ -24,7 +24,8 @@ pub(crate) struct PeeringDetails<'a> {
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct Freshness {
-    /// `verified` or `heard`.
+    /// `verified` if the age comes from a proof, or `heard` if it is only the time since the peer's
+    /// last message.
     kind: &'static str,
     age_ms: i64,
     /// The peer's index at the last proof.

@@ -36,7 +36,7 @@ pub(crate) struct NodeRow {
 }
 
 impl NodeRow {
-    /// Builds a row. Instances and checks are sorted by their ids.
+    /// Builds a row. Instances and checks are sorted by ID.
     pub(crate) fn new(
         node: Arc<Node>,
         mut services: Vec<Arc<NodeService>>,

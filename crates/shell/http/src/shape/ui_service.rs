@@ -188,7 +188,7 @@ impl ServiceGroup<'_> {
             checks_warning: count(CheckStatus::Warning),
             checks_critical: count(CheckStatus::Critical),
             gateway_config: GatewayConfig::default(),
-            // A single proxy that is not transparent makes the UI warn.
+            // Set only if all proxies are transparent; otherwise the UI shows a warning.
             transparent_proxy: !self.proxies.is_empty()
                 && self.proxies.iter().all(|proxy| &*proxy.service.proxy.mode == "transparent"),
             connect_native: last.is_some_and(|service| service.connect.native),

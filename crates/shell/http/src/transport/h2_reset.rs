@@ -131,8 +131,8 @@ mod tests {
 
     use super::*;
 
-    /// Settings, data that looks like a reset, and three resets: for a protocol error, for another
-    /// reason, and for a protocol error again.
+    /// Test frames: `SETTINGS`, a `DATA` frame whose payload looks like a reset, three resets
+    /// (`PROTOCOL_ERROR`, another code, `PROTOCOL_ERROR`), and a `SETTINGS` acknowledgement.
     const SENT: &[u8] = b"\0\0\0\x04\0\0\0\0\0\
         \0\0\x0d\0\x01\0\0\0\x01\0\0\x04\x03\0\0\0\0\x01\0\0\0\x01\
         \0\0\x04\x03\0\0\0\0\x03\0\0\0\x01\

@@ -34,7 +34,7 @@ pub(crate) struct LenientUriStream<S> {
     /// Timeout for reading a request head, and for the first request to start. Idle time between
     /// requests is unlimited.
     head_timeout: Duration,
-    /// Deadline of the current request head; `None` otherwise.
+    /// Deadline for the current request head; `None` while no head is being read.
     deadline: Option<Pin<Box<Sleep>>>,
 }
 

@@ -38,12 +38,12 @@ fn summarize_usage(uses: &[LastRequest], limit: usize) -> String {
     }
     let top = counts.into_iter().max_by_key(|(_, count)| *count);
     let top = match top {
-        Some(((method, _, _), _)) if method.is_empty() => "without any request".to_owned(),
+        Some(((method, _, _), _)) if method.is_empty() => "with no request sent".to_owned(),
         Some(((method, path, program), _)) if program.is_empty() => format!("{method} {path}"),
         Some(((method, path, program), _)) => {
             format!("{method} {path} by {}", program.escape_debug())
         }
-        None => return format!("may hold {limit} HTTP connections"),
+        None => return format!("reached the limit of {limit} HTTP connections"),
     };
     format!("holds {} HTTP connections (limit {limit}), most of them {top}", uses.len())
 }
@@ -88,10 +88,10 @@ mod tests {
         let uses = [usage("PUT", "/v1/kv/a", "x"), cron(), other(), LastRequest::default()];
         let expected = "holds 4 HTTP connections (limit 4), most of them GET /v1/kv/ by cron/1.0";
         assert_eq!(summarize_usage(&uses, 4), expected);
-        let idle = "holds 1 HTTP connections (limit 1), most of them without any request";
+        let idle = "holds 1 HTTP connections (limit 1), most of them with no request sent";
         assert_eq!(summarize_usage(&[LastRequest::default()], 1), idle);
         let escaped = summarize_usage(&[usage("GET", "/x", "a\nb")], 1);
-        assert!(escaped.ends_with("GET another path by a\\nb"), "{escaped}");
+        assert!(escaped.ends_with("GET (unknown path) by a\\nb"), "{escaped}");
     }
 
     #[test]

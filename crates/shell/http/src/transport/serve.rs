@@ -271,14 +271,14 @@ async fn serve_http1(
 }
 
 /// Returns `true` if the request has exactly one `Host` header, or none before HTTP/1.1 (RFC 9112,
-/// 3.2).
+/// section 3.2).
 fn has_valid_host<B>(request: &Request<B>) -> bool {
     let hosts = request.headers().get_all(HOST).iter().count();
     hosts == 1 || (hosts == 0 && request.version() < Version::HTTP_11)
 }
 
 fn missing_host_response() -> Response<ReplyBody> {
-    let text = "400 Bad Request: HTTP/1.1 needs one Host header";
+    let text = "400 Bad Request: HTTP/1.1 requires exactly one Host header";
     Reply::from(HttpError::bad_request(text)).with_header("connection", "close").into_response()
 }
 

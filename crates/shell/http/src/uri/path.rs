@@ -9,7 +9,7 @@ pub(crate) enum PathError {
     #[error(transparent)]
     Escape(#[from] EscapeError),
     /// A control or other non-printable character.
-    #[error("the path contains a character that cannot be printed")]
+    #[error("the path contains a non-printable character")]
     Unprintable,
 }
 

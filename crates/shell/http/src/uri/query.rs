@@ -9,7 +9,7 @@ pub(crate) enum QueryError {
     #[error(transparent)]
     Escape(#[from] EscapeError),
     /// An unescaped `;`, which some parsers treat as a separator.
-    #[error("invalid semicolon separator in the query string: write it as %3B")]
+    #[error("invalid semicolon separator in the query string: encode it as %3B")]
     Semicolon,
 }
 

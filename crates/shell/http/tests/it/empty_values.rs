@@ -147,7 +147,7 @@ async fn sessions_and_config_entries_preserve_empty_lists() {
     cluster.agent.shutdown().await;
 }
 
-/// Consul returns `null` for each of these.
+/// Differs from Consul, which returns `null` for each of these lists.
 #[tokio::test(flavor = "multi_thread")]
 async fn some_absent_lists_serialize_as_empty() {
     let (cluster, empty) = (Cluster::with("").await, json!([]));
@@ -166,7 +166,7 @@ async fn some_absent_lists_serialize_as_empty() {
     cluster.agent.shutdown().await;
 }
 
-/// Consul returns `null` for both.
+/// Differs from Consul, which returns `null` for both lists.
 #[tokio::test(flavor = "multi_thread")]
 async fn expanded_token_has_empty_policy_and_role_lists() {
     let cluster = Cluster::with_token("dc1", "root").await;
@@ -177,7 +177,8 @@ async fn expanded_token_has_empty_policy_and_role_lists() {
     cluster.agent.shutdown().await;
 }
 
-/// Consul returns `[]` for each of these. The catalog stores absent tags as `[]` too.
+/// Differs from Consul, which returns `[]` here. The catalog stores absent tags as `[]` too, so it
+/// cannot tell them from empty ones.
 #[tokio::test(flavor = "multi_thread")]
 async fn empty_tags_are_null_in_txn_checks_and_ui_nodes() {
     let cluster = Cluster::with("").await;

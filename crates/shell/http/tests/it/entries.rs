@@ -15,7 +15,7 @@ async fn stores_ineffective_entry_with_warning() {
     assert_eq!((written.status, &*written.body), (200, "true"));
     assert_eq!(
         written.headers["x-consul-warning"],
-        "terminating-gateway \"edge\" is stored and has no effect: this version runs no such gateway"
+        "terminating-gateway \"edge\" is stored and has no effect: this version does not support this type of gateway"
     );
     let listed = cluster.get("/v1/config/terminating-gateway").await.json();
     assert_eq!(listed[0]["Services"], entry["Services"]);
@@ -27,10 +27,10 @@ async fn reports_stray_whitespace() {
     let cluster = Cluster::with("").await;
     let written = cluster.put("/v1/config", r#"{"Kind": "service-defaults", "Name": "e "}"#).await;
     assert!(
-        written.headers["x-consul-warning"].starts_with("Name \"e \" begins or ends with a space")
+        written.headers["x-consul-warning"].starts_with("Name \"e \" has leading or trailing whitespace")
     );
     let entry = r#"{"Kind": "service-defaults", "Name": "e", "Protocol": "http "}"#;
-    assert!(cluster.put("/v1/config", entry).await.body.contains("(with a space at its"));
+    assert!(cluster.put("/v1/config", entry).await.body.contains("(with leading or trailing whitespace)"));
 }
 
 #[tokio::test]

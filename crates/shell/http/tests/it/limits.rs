@@ -51,7 +51,7 @@ async fn request_limits_are_enforced_counted_and_reloaded() {
     assert_eq!(cluster.get("/v1/kv/a?raw").await.body, "1");
 
     reload(limits("enforcing", 0.0, ONE_SHOT_RATE)).await;
-    assert_eq!(cluster.put("/v1/kv/a", "2").await.status, 503, "a reload refills no bucket");
+    assert_eq!(cluster.put("/v1/kv/a", "2").await.status, 503, "a reload must not refill the bucket");
     let read = cluster.get("/v1/kv/a").await;
     assert!(read.status == 429 && read.body.starts_with("rate limit exceeded, try"), "{read:?}");
     assert_eq!(cluster.get("/ui/dc1/services").await.status, 429);
@@ -139,7 +139,7 @@ async fn undecodable_txn_returns_400() {
     let cluster = Cluster::with("").await;
     let set = |value: &str| json!({"KV": {"Verb": "set", "Key": "a", "Value": value}});
     let bad = cluster.put("/v1/txn", &json!([set("YQ=="), set("plain text")]).to_string()).await;
-    let start = "Failed to parse body: the Value of operation 1 is not base64";
+    let start = "Failed to parse body: the Value of operation 1 is not valid base64";
     assert!(bad.status == 400 && bad.body.starts_with(start), "{bad:?}");
     assert_eq!(cluster.get("/v1/kv/a").await.status, 404);
     assert_eq!(cluster.put("/v1/txn", &json!([set("YWJj\nZA==\n")]).to_string()).await.status, 200);

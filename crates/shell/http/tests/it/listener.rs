@@ -36,7 +36,7 @@ async fn exchange(stream: &mut TcpStream, request: &[u8]) -> String {
     // An error only means a connection reset; keep the bytes read before it.
     let _ = timeout(WAIT_TIMEOUT, stream.read_to_end(&mut response))
         .await
-        .expect("the connection ends");
+        .expect("the server should close the connection");
     String::from_utf8_lossy(&response).into_owned()
 }
 

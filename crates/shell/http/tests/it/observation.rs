@@ -156,7 +156,7 @@ async fn reads_and_updates_ca_configuration() {
     assert_eq!(configuration["CreateIndex"], json["CreateIndex"]);
 
     let nothing_to_keep = r#"{"Provider": "consul", "Config": {"PrivateKey": "(kept)"}}"#;
-    assert!(set(nothing_to_keep).await.body.ends_with("but the CA has no key of yours to keep"));
+    assert!(set(nothing_to_keep).await.body.ends_with("but the CA has no user-provided key to keep"));
     let custom = set(&custom_root_config(None)).await;
     assert_eq!(custom.status, 200, "{custom:?}");
     let third = roots().await;
@@ -170,7 +170,7 @@ async fn reads_and_updates_ca_configuration() {
     );
     assert_eq!((set(&redacted.body).await.status, roots().await), (200, third.clone()));
     let repeated = redacted.body.replace("\"ModifyIndex\": ", "\"ModifyIndex\": 9");
-    assert_eq!(set(&repeated).await.status, 200, "nothing would change");
+    assert_eq!(set(&repeated).await.status, 200, "a no-op update succeeds despite a stale index");
     assert_eq!(set(&custom_root_config(Some(true))).await.status, 200);
     let second = roots().await;
     assert_eq!(second["Roots"][3]["IntermediateCerts"], Value::Null);
@@ -193,7 +193,7 @@ async fn reads_and_updates_ca_configuration() {
         (
             r#"{"Provider": "consul", "Config": {"PrivateKey": "x"}}"#,
             500,
-            "the CA's private key cannot be read",
+            "failed to parse the CA private key",
         ),
     ] {
         let rejected = set(body).await;

@@ -10,7 +10,7 @@ async fn rejects_intention_with_peer_destination() {
             format!("/v1/connect/intentions/{endpoint}?source=web&destination=peer:east/api");
         let rejected = cluster.call(method, &path, "").await;
         assert_eq!(rejected.status, 400, "{rejected:?}");
-        assert!(rejected.body.contains("that cluster decides"), "{rejected:?}");
+        assert!(rejected.body.contains("manage and check its intentions in that cluster"), "{rejected:?}");
     }
     let matched = cluster.get("/v1/connect/intentions/match?by=source&name=peer:east/web").await;
     assert!(matched.status == 400 && matched.body.contains("SourcePeer"), "{matched:?}");

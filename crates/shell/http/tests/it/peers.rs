@@ -1,4 +1,5 @@
-//! Tests peering behaviour that Consul lacks or reports for the wrong cluster.
+//! Tests peering behaviour that differs from Consul, such as extra headers, warnings and `?peer=`
+//! on every read.
 
 use serde_json::{Value, json};
 
@@ -103,7 +104,7 @@ async fn warns_when_token_address_has_no_listener() {
     let warning = &response.headers["x-consul-warning"];
     let port = acceptor.agent.config().ports.grpc_tls.unwrap();
     let expected = format!(
-        "the token names 198.51.100.7:{port}, but this server listens for peers on 127.0.0.1:{port} only: "
+        "the token contains 198.51.100.7:{port}, but this server listens for peers only on 127.0.0.1:{port}; "
     );
     assert!(warning.starts_with(&expected), "{warning}");
     assert!(warning.contains("-server-external-addresses"), "{warning}");
@@ -151,7 +152,7 @@ async fn rejects_external_address_without_port() {
     let response = cluster.call("POST", "/v1/peering/token", request).await;
     assert_eq!(response.status, 500, "{response:?}");
     assert!(
-        response.body.starts_with("\"lb.example.com\" in ServerExternalAddresses is no host:port")
+        response.body.starts_with("\"lb.example.com\" in ServerExternalAddresses is not a host:port")
     );
     assert_eq!(cluster.get("/v1/peerings").await.json(), json!([]));
     cluster.agent.shutdown().await;
@@ -253,7 +254,7 @@ async fn warns_on_loopback_token_and_rejects_self_dial() {
     let body = json!({"PeerName": "east", "PeeringToken": token.encode()}).to_string();
     let rejected = dialer.call("POST", "/v1/peering/establish", &body).await;
     assert_eq!(rejected.status, 500);
-    assert!(rejected.body.contains("that is this very server"), "{rejected:?}");
+    assert!(rejected.body.contains("this address belongs to this server"), "{rejected:?}");
     for cluster in [dialer, acceptor] {
         cluster.agent.shutdown().await;
     }

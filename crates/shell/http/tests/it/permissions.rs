@@ -54,7 +54,7 @@ fn outcome(response: &crate::cluster::TestResponse) -> String {
     }
 }
 
-/// acl/A-10, acl/A-19, acl/A-20, acl/A-21, acl/A-26, acl/A-41, peering/I-28
+/// Covers acl/A-10, acl/A-19, acl/A-20, acl/A-21, acl/A-26, acl/A-41 and peering/I-28.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_request_requires_same_permission_as_consul() {
     let mut fixture = DenyCluster::start().await;
@@ -116,7 +116,7 @@ async fn blocking_query(
     tokio::join!(read, change).0
 }
 
-/// acl/A-24, acl/A-46, acl/A-47
+/// Covers acl/A-24, acl/A-46 and acl/A-47.
 #[tokio::test(flavor = "multi_thread")]
 async fn permission_change_wakes_blocking_queries() {
     let fixture = DenyCluster::start().await;
@@ -152,7 +152,7 @@ async fn permission_change_wakes_blocking_queries() {
     fixture.agent.shutdown().await;
 }
 
-/// acl/A-24, acl/A-47
+/// Covers acl/A-24 and acl/A-47.
 #[tokio::test(flavor = "multi_thread")]
 async fn permission_change_wakes_service_plan_and_leaf_queries() {
     let fixture = DenyCluster::start().await;
@@ -188,7 +188,7 @@ async fn permission_change_wakes_service_plan_and_leaf_queries() {
     fixture.agent.shutdown().await;
 }
 
-/// acl/A-47
+/// Covers acl/A-47.
 #[tokio::test(flavor = "multi_thread")]
 async fn monitor_stream_ends_when_permission_is_revoked() {
     let fixture = DenyCluster::start().await;
@@ -292,7 +292,7 @@ async fn namespace_role_defaults_apply_to_its_tokens() {
     fixture.agent.shutdown().await;
 }
 
-/// acl/A-29
+/// Covers acl/A-29.
 #[tokio::test(flavor = "multi_thread")]
 async fn anonymous_secret_is_equivalent_to_no_token() {
     let fixture = DenyCluster::start().await;
@@ -322,7 +322,7 @@ async fn anonymous_secret_is_equivalent_to_no_token() {
     fixture.agent.shutdown().await;
 }
 
-/// acl/A-22
+/// Covers acl/A-22.
 #[tokio::test(flavor = "multi_thread")]
 async fn filter_does_not_reveal_hidden_rows() {
     let fixture = DenyCluster::start().await;
@@ -366,7 +366,7 @@ async fn intention_match_is_identical_with_and_without_cache() {
     fixture.agent.shutdown().await;
 }
 
-/// acl/A-32
+/// Covers acl/A-32.
 #[tokio::test(flavor = "multi_thread")]
 async fn agent_without_tokens_syncs_catalog() {
     let fixture = DenyCluster::start().await;

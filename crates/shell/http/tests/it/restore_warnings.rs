@@ -17,7 +17,7 @@ async fn restores_consul_snapshot_with_p224_root_and_non_utf8_keys() {
     assert_eq!(head.status, 200, "{body}");
 
     for number in 1..=120 {
-        assert!(body.contains(&format!("left out: the key caf%E9/{number}: ")), "{body}");
+        assert!(body.contains(&format!("skipped: the key caf%E9/{number}: ")), "{body}");
     }
     assert!(body.contains("\nthe CA in the archive cannot sign, "), "{body}");
     let lines: Vec<&str> = body.lines().collect();

@@ -1,4 +1,4 @@
-//! Exports as resources of the v2 API.
+//! Tests exported services as resources of the v2 API.
 
 use serde_json::json;
 

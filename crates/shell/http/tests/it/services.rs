@@ -1,4 +1,4 @@
-//! Services and nodes through the API: named ports, sidecar ports, node IDs and automatic reloads.
+//! Tests named ports, sidecar ports, node IDs and automatic reloads.
 
 use std::fs;
 

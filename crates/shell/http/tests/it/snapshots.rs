@@ -44,8 +44,8 @@ async fn restores_snapshot_into_another_cluster() {
         tokio::task::yield_now().await;
         restore(&new, "", archive).await
     });
-    let warning = "former servers lose the service consul, and their nodes are removed unless they \
-                   have other services, checks or sessions: old\n";
+    let warning = "the consul service is deregistered from former servers, and their nodes are removed \
+         unless they have other services, checks or sessions: old\n";
     assert_eq!((restored.status, &*restored.body), (200, warning));
     assert_eq!(woken.json(), json!(["a"]), "the blocking query wakes");
     assert!(woken.index() > keys.index().max(old.get("/v1/kv/a").await.index()));
@@ -103,7 +103,7 @@ async fn restore_wakes_blocking_queries_with_higher_index() {
     });
     assert_eq!(restored.status, 200);
     for ((path, before), woken) in BLOCKING_PATHS.iter().zip(&before).zip(woken) {
-        let woken = woken.unwrap_or_else(|path| panic!("{path} is not woken"));
+        let woken = woken.unwrap_or_else(|path| panic!("the blocking query on {path} did not wake"));
         assert!(woken.index() > before.index(), "{path}: {woken:?} after {before:?}");
         assert!(new.get(path).await.index() >= woken.index(), "{path}");
     }
@@ -127,7 +127,7 @@ async fn restored_agents_are_failed_members_until_force_leave() {
         let request = Request::put(format!("/v1/snapshot?node-grace={grace}"));
         new.send(request.body(Full::from(archive.clone())).unwrap()).await
     };
-    let text = "Invalid node-grace \"soon\": write a duration such as 24h";
+    let text = "Invalid node-grace \"soon\": expected a duration such as 24h";
     assert_eq!(restore("soon").await.error(), (400, text));
     let restored = restore("72h").await;
     let warning = &restored.headers["x-consul-warning"];
@@ -179,12 +179,12 @@ async fn restore_warns_about_services_missing_from_local_agent() {
     new.put("/v1/agent/service/register", r#"{"Name": "WEB"}"#).await;
     let restored = restore(&new, "", archive).await;
     let warning = &restored.headers["x-consul-warning"];
-    assert!(warning.starts_with("this server's node loses 1 of its services, which"), "{warning}");
+    assert!(warning.starts_with("1 of this node's restored services are not registered"), "{warning}");
     new.agent.shutdown().await;
     old.agent.shutdown().await;
 }
 
-/// acl/A-42
+/// Covers acl/A-42.
 #[tokio::test(flavor = "multi_thread")]
 async fn restore_replaces_acl_tokens() {
     let (old, new) = (AclCluster::start().await, AclCluster::start().await);

@@ -1,4 +1,5 @@
-//! Metric names that dashboards read: Consul's, those of earlier releases, and Datadog's.
+//! Tests the metric names that dashboards depend on: Consul's, those of earlier releases, and
+//! Datadog's.
 
 use product_tests::poll::WAIT_TIMEOUT;
 use tokio::{net::UnixDatagram, time::timeout};

@@ -150,7 +150,7 @@ async fn rejects_conflicting_or_unknown_tenancy() {
     );
     assert_rejected(
         &cluster.get("/v1/catalog/nodes?partition=*").await,
-        &["this needs the name of one"],
+        &["specify a single partition"],
     );
     let hint = "consul namespace create -name a -partition team";
     assert_rejected(
@@ -224,7 +224,7 @@ async fn rejects_conflicting_or_unknown_tenancy() {
         "/v1/health/service/web?ns=*",
         "/v1/config/service-defaults/web?ns=*",
     ] {
-        assert_rejected(&cluster.get(path).await, &["stands for all namespaces"]);
+        assert_rejected(&cluster.get(path).await, &["not allowed here; specify a single namespace"]);
     }
     cluster.agent.shutdown().await;
 }
@@ -487,7 +487,7 @@ async fn partition_defaults_to_agent_partition() {
     let cluster = Cluster::with("partition = \"Team\"").await;
     assert_rejected(
         &cluster.get("/v1/catalog/services").await,
-        &["own partition \"team\" does not exist"],
+        &["this agent's partition \"team\" does not exist"],
     );
     assert_ok(&cluster.put("/v1/partition", r#"{"Name":"team"}"#).await);
     assert_eq!(cluster.put("/v1/kv/a", "1").await.json(), json!(true));

@@ -17,7 +17,7 @@ async fn lines(file: &Path, count: usize) -> Vec<String> {
         if text.lines().count() >= count {
             return text.lines().map(str::to_owned).collect();
         }
-        assert!(Instant::now() < deadline, "{} has {text:?}", file.display());
+        assert!(Instant::now() < deadline, "timed out waiting for lines in {}: {text:?}", file.display());
     }
 }
 

@@ -10,7 +10,8 @@ use server::{CachedResult, ReadOptions};
 
 use crate::{acl::AclCluster, cluster::Cluster};
 
-/// Creates a token with the policy `prefix`, which reads the keys of that prefix.
+/// Creates a token linked to the policy named `prefix`, which grants read access to that key
+/// prefix. Returns its secret.
 async fn token(acl: &AclCluster, prefix: &str) -> String {
     let token = acl.put("/v1/acl/token", json!({"Policies": [{"Name": prefix}]})).await;
     token["SecretID"].as_str().unwrap().to_owned()

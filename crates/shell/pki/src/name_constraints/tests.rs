@@ -137,7 +137,7 @@ fn old_root_verifies_after_rotation_to_constrained_root() {
 #[test]
 fn rejects_root_that_cannot_certify_services() {
     for (content, reason) in [
-        (list(PERMITTED, &[(URI, "example.com")]), "issue it with permitted;URI:home.consul"),
+        (list(PERMITTED, &[(URI, "example.com")]), "reissue it with permitted;URI:home.consul"),
         (list(EXCLUDED, &[(URI, ".consul")]), "do not permit the trust domain"),
         (list(PERMITTED, &[(DIRECTORY_NAME, "0\0")]), "directory name constraints"),
     ] {

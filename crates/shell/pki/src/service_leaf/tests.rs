@@ -39,7 +39,7 @@ fn contents_match_consul_leaf() {
     assert_eq!(certificate.subject().iter().count(), 0);
     assert!(!certificate.is_ca());
     let names = certificate.subject_alternative_name().unwrap().unwrap();
-    assert!(names.critical, "without a subject the names must be critical");
+    assert!(names.critical, "the SAN extension must be critical if the subject is empty");
     assert_eq!(names.value.general_names, [GeneralName::URI(URI)]);
     let usage = certificate.extended_key_usage().unwrap().unwrap();
     assert!(!usage.critical && usage.value.client_auth && usage.value.server_auth);

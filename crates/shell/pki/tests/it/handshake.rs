@@ -68,7 +68,7 @@ fn dialer(root: &NewRoot) -> Arc<ClientConfig> {
     peering_client_config(std::slice::from_ref(&root.root.root_cert)).unwrap()
 }
 
-/// peering/T-2
+/// Covers trap `peering/T-2`.
 #[test]
 fn negotiates_h2_and_sends_sni() {
     let root = root();
@@ -90,7 +90,7 @@ fn accepts_client_without_alpn() {
     assert_eq!(server.alpn_protocol(), None);
 }
 
-/// peering/T-1
+/// Covers trap `peering/T-1`.
 #[test]
 fn accepts_server_without_alpn() {
     let root = root();
@@ -166,7 +166,7 @@ fn one_of_several_cas_suffices() {
     run_handshake(&peering_client_config(&joined).unwrap(), &server, &name).unwrap();
 }
 
-/// peering/T-44
+/// Covers trap `peering/T-44`.
 #[test]
 fn other_sni_gets_same_leaf_which_dialer_rejects() {
     let root = root();

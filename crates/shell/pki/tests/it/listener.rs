@@ -245,7 +245,7 @@ fn enforces_min_version_and_cipher_suites() {
     connect(&tls, &client(operator.roots(), &TLS13, None)).unwrap();
 }
 
-/// peering/T-15
+/// Covers trap `peering/T-15`.
 #[test]
 fn peers_get_cluster_certificate_without_client_auth() {
     let operator = Authority::new();

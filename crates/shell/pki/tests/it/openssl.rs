@@ -31,11 +31,11 @@ impl Drop for Scratch {
 }
 
 /// Runs openssl and returns its stdout and stderr, or `None` with a notice if it is not installed.
-#[allow(clippy::print_stderr, reason = "a skipped test must say so")]
+#[allow(clippy::print_stderr, reason = "reports that the test is skipped")]
 fn openssl(arguments: &[&str]) -> Option<String> {
     let output = match Command::new("openssl").args(arguments).output() {
         Err(error) if error.kind() == ErrorKind::NotFound => {
-            eprintln!("skipped: no openssl");
+            eprintln!("skipped: openssl is not installed");
             return None;
         }
         output => output.unwrap(),
@@ -46,7 +46,7 @@ fn openssl(arguments: &[&str]) -> Option<String> {
     Some(text)
 }
 
-/// peering/T-43
+/// Covers trap `peering/T-43`.
 #[test]
 fn openssl_verifies_root_and_leaf() {
     let scratch = Scratch::new("verify");
@@ -79,7 +79,7 @@ fn openssl_root(scratch: &Scratch, subject: &str, extra_args: &[&str]) -> Option
     let request = ["req", "-x509", "-new", "-key", &key_file, "-subj", subject, "-out", &root_file];
     openssl(&[&request, extra_args].concat());
     let key = fs::read_to_string(&key_file).unwrap();
-    assert!(key.starts_with("-----BEGIN EC PRIVATE KEY-----"), "openssl wrote another form");
+    assert!(key.starts_with("-----BEGIN EC PRIVATE KEY-----"), "expected openssl to write a SEC 1 key");
     Some(CaSettings {
         private_key: Some(Secret::new(key)),
         root_cert: Some(fs::read_to_string(&root_file).unwrap()),
@@ -118,13 +118,13 @@ fn rejects_unusable_roots_with_reason() {
     assert!(error_message(&no_ca, time).starts_with("the root certificate is not a CA"));
     let imported = openssl_root(&scratch, "/CN=x", &[]).unwrap();
     let other = CaSettings { private_key: no_ca.private_key, ..imported.clone() };
-    assert!(error_message(&other, time).contains("does not belong to"));
+    assert!(error_message(&other, time).contains("does not match"));
     assert!(
         error_message(&imported, time + 365 * 86_400)
             .contains("(Unix time), but the current time is")
     );
     let repeated_attribute = openssl_root(&scratch, "/DC=com/DC=example/CN=x", &[]).unwrap();
-    let expected = "the root certificate cannot sign: its subject cannot be copied";
+    let expected = "the root certificate cannot be used for signing: unsupported subject";
     assert!(error_message(&repeated_attribute, time).starts_with(expected));
     let no_signer = ["-addext", "keyUsage=critical,digitalSignature"];
     let no_signer = openssl_root(&scratch, "/CN=x", &no_signer).unwrap();

@@ -60,7 +60,7 @@ fn rejects_root_of_another_cluster() {
     });
 }
 
-/// peering/T-45
+/// Covers trap `peering/T-45`.
 #[test]
 fn tolerates_30s_clock_skew_but_not_an_hour() {
     let root = root();

@@ -69,8 +69,8 @@ fn cpu_profile_has_symbols_and_can_be_cancelled() {
     assert_eq!(error, "the profile request was cancelled");
 }
 
-/// A second tracer makes every sample fail with EPERM, as Yama does while another observer holds
-/// the permission.
+/// Attaches a second tracer, which makes every sample fail with EPERM, as Yama does while another
+/// observer holds the ptrace permission.
 #[test]
 fn profile_continues_while_another_observer_traces() {
     let busy = BusyChild::start();
@@ -80,7 +80,7 @@ fn profile_continues_while_another_observer_traces() {
         nix::sys::ptrace::seize(pid, nix::sys::ptrace::Options::empty()).unwrap();
     };
     assert!(gunzip(&cpu_time(id, duration, other, || true).unwrap()).contains("nanoseconds"));
-    // Without the permission from the start, the cause is reported.
+    // If ptrace is denied from the start, the profile fails with an explanation.
     assert_eq!(cpu_time(id, duration, || panic!("must not attach"), || true), Err(ptrace_denied()));
 }
 

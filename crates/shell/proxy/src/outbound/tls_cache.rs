@@ -58,7 +58,7 @@ impl TlsConfigCache {
                 Some(config)
             }
             Err(error) => {
-                tracing::warn!("services of {peer:?} cannot be verified: {error}");
+                tracing::warn!("cannot build a TLS configuration for services of peer {peer:?}: {error}");
                 None
             }
         }

@@ -1,4 +1,4 @@
-//! All sent data reaches a slow reader, however the sender closes.
+//! Tests that all sent data reaches a slow reader, regardless of how the sender closes.
 
 use std::io::{self, ErrorKind};
 
@@ -14,7 +14,8 @@ use crate::{
     wait::{until, with_timeout},
 };
 
-/// More than the reader's receive buffer, so that most of it waits in the proxy's send buffer.
+/// Payload size in bytes. It exceeds the reader's receive buffer, so most of the payload waits in
+/// the proxy's send buffer.
 const SIZE: usize = 40_000;
 
 /// Creates a socket with a receive buffer of a few kilobytes.
@@ -27,7 +28,7 @@ fn small_buffer_socket() -> TcpSocket {
 /// Reads to the end, and returns the byte count and how the stream ended.
 async fn read_all(stream: &mut TcpStream) -> (usize, Result<(), ErrorKind>) {
     let mut bytes = Vec::new();
-    let end: io::Result<usize> = with_timeout("the end", stream.read_to_end(&mut bytes)).await;
+    let end: io::Result<usize> = with_timeout("end of stream", stream.read_to_end(&mut bytes)).await;
     (bytes.len(), end.map(drop).map_err(|error| error.kind()))
 }
 
@@ -40,8 +41,9 @@ async fn upload() -> (Sidecar, TlsStream<TcpStream>, TcpStream) {
     let app_port = application.local_addr().unwrap().port();
     let db = Sidecar::start(open_plan("db", &home, port, app_port), home.identity("db"));
     let mut caller = connect_tls(port, &home.identity("web"), &home, "db").await.unwrap();
-    let (mut stream, _) = with_timeout("the call", application.accept()).await.unwrap();
-    // Reading consumes session tickets, which would turn the caller's close into a reset.
+    let (mut stream, _) = with_timeout("the application accepts a connection", application.accept()).await.unwrap();
+    // Make the client read once to consume any session tickets. Unread data would turn its close
+    // into a reset.
     stream.write_all(b"x").await.unwrap();
     caller.read_u8().await.unwrap();
     caller.write_all(&vec![7; SIZE]).await.unwrap();
@@ -80,14 +82,14 @@ async fn response_before_reset_passes_both_proxies() {
     let dial =
         || async { small_buffer_socket().connect(([127, 0, 0, 1], local).into()).await.ok() };
     let mut caller = until("connecting", dial).await;
-    let (mut stream, _) = with_timeout("the call", application.accept()).await.unwrap();
+    let (mut stream, _) = with_timeout("the application accepts a connection", application.accept()).await.unwrap();
     stream.write_all(&vec![7; SIZE]).await.unwrap();
     let is_relayed =
         || async { (db.counters.read().inbound_bytes_sent == SIZE as u64).then_some(()) };
     until("the response has left the application", is_relayed).await;
     stream.set_zero_linger().unwrap();
     drop(stream);
-    until("the far proxy is done", || async { (db.counters.read().open == 0).then_some(()) }).await;
+    until("the inbound proxy closes the connection", || async { (db.counters.read().open == 0).then_some(()) }).await;
     // The caller is still sending its request.
     caller.write_all(b"more").await.unwrap();
     assert_eq!(read_all(&mut caller).await, (SIZE, Err(ErrorKind::ConnectionReset)));

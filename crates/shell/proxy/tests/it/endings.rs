@@ -54,7 +54,7 @@ async fn truncated_response_resets_client() {
     web_plan.upstreams = vec![upstream("db", "", local, &home.uri("db"), &[public])];
     let _web = Sidecar::start(web_plan, home.identity("web"));
     let mut caller = connect(local).await;
-    let (mut stream, _) = with_timeout("the call", application.accept()).await.unwrap();
+    let (mut stream, _) = with_timeout("the application accepts a connection", application.accept()).await.unwrap();
     stream.write_all(b"half").await.unwrap();
     let mut half = [0; 4];
     caller.read_exact(&mut half).await.unwrap();
@@ -72,7 +72,7 @@ async fn unreachable_application_resets_client() {
     let (home, port, closed_port) = (Cluster::new("home"), free_port().await, free_port().await);
     let db = Sidecar::start(open_plan("db", &home, port, closed_port), home.identity("db"));
     let mut open = connect_tls(port, &home.identity("web"), &home, "db").await.unwrap();
-    assert!(with_timeout("the reset", round_trip(&mut open, "hello")).await.is_err());
+    assert!(with_timeout("the connection is reset", round_trip(&mut open, "hello")).await.is_err());
     assert_eq!(db.counters.read().failed_applications, 1);
 }
 

@@ -1,4 +1,5 @@
-//! A suspended proxy closes its listeners, and resets open connections after the drain timeout.
+//! Tests that a suspended proxy closes its listeners, and resets open connections after the drain
+//! timeout.
 
 use std::time::Duration;
 
@@ -15,8 +16,8 @@ use crate::{
     wait::{TEST_TIMEOUT, until, with_timeout},
 };
 
-/// Suspends a proxy that is its own upstream. Returns it with the upstream's port, and a connection
-/// that was open before.
+/// Starts a proxy that is its own upstream, opens a connection through it, and suspends it. Returns
+/// the proxy, the upstream's local port and the connection.
 async fn suspended(backend: &Backend, drain: Duration) -> (Sidecar, u16, TcpStream) {
     let (home, public, local) = (Cluster::new("home"), free_port().await, free_port().await);
     let mut plan = open_plan("db", &home, public, backend.port);
@@ -49,6 +50,6 @@ async fn a_short_suspension_closes_listeners_and_keeps_connections() {
 async fn a_long_suspension_resets_open_connections() {
     let backend = Backend::start("").await;
     let (_db, _, mut open) = suspended(&backend, Duration::from_millis(50)).await;
-    let end = with_timeout("the reset", open.read_u8()).await.unwrap_err();
+    let end = with_timeout("the connection is reset", open.read_u8()).await.unwrap_err();
     assert_eq!(end.kind(), std::io::ErrorKind::ConnectionReset);
 }

@@ -1,4 +1,4 @@
-//! Clients with invalid or missing credentials never reach the application.
+//! Tests that clients with invalid or missing credentials never reach the application.
 
 use std::{sync::Arc, time::Duration};
 
@@ -90,7 +90,7 @@ async fn rejects_certificate_from_other_ca() {
 #[tokio::test]
 async fn peer_ca_cannot_certify_local_identities() {
     let fixture = Fixture::new().await;
-    // The peer is trusted for east, but signs a certificate for home.
+    // The peer's CA is trusted for `east.consul`, but signs a certificate for `home.consul`.
     let impostor = Cluster::new("home");
     let mut bundle = Arc::unwrap_or_clone(impostor.bundle("east"));
     bundle.trust_domain = "east.consul".into();

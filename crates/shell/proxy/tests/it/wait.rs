@@ -4,7 +4,8 @@ use std::{future::Future, time::Duration};
 
 use tokio::time::{interval, timeout};
 
-/// Generous enough for a loaded machine; reached only when a test fails.
+/// Timeout for every wait. It is long enough for a loaded machine, and is reached only when a test
+/// fails.
 pub(crate) const TEST_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Polls `attempt` until it returns a value. Panics on timeout.
@@ -23,12 +24,12 @@ pub(crate) async fn until<T, F: Future<Output = Option<T>>>(
     };
     timeout(TEST_TIMEOUT, polling)
         .await
-        .unwrap_or_else(|_| panic!("{description}: not within {TEST_TIMEOUT:?}"))
+        .unwrap_or_else(|_| panic!("timed out after {TEST_TIMEOUT:?} waiting for: {description}"))
 }
 
 /// Awaits `future`. Panics on timeout.
 pub(crate) async fn with_timeout<T>(description: &str, future: impl Future<Output = T>) -> T {
     timeout(TEST_TIMEOUT, future)
         .await
-        .unwrap_or_else(|_| panic!("{description}: not within {TEST_TIMEOUT:?}"))
+        .unwrap_or_else(|_| panic!("timed out after {TEST_TIMEOUT:?} waiting for: {description}"))
 }

@@ -151,7 +151,7 @@ impl Disk {
     pub(crate) fn recover(&self, snapshot: Option<u64>) -> Result<Recovered, OpenError> {
         let log = self.log().map_err(|source| io_error("read", &self.name, source))?;
         if let Some((number, lost)) = missing_segment(&log) {
-            let reason = format!("it is missing, and with it the log before entry {lost}");
+            let reason = format!("the segment is missing, so log entries before {lost} are lost");
             return Err(damaged(&LogFileName::Older(number).to_path(&self.name), reason));
         }
         let damaged = |reason| damaged(&self.name, reason);
@@ -175,7 +175,7 @@ impl Disk {
         let begins_after = first.and_then(|first| first.checked_sub(1)).max(view.0.purged());
         if let Some(missing) = begins_after.filter(|index| snapshot < Some(*index)) {
             return Ok(Err(format!(
-                "it begins after entry {missing}, and there is no snapshot of that entry or a later one"
+                "it begins after entry {missing}, but no snapshot covers that entry"
             )));
         }
         Ok(Ok(Recovered { server, unsnapshotted: view.bytes_after(snapshot)? }))
@@ -214,7 +214,7 @@ impl Disk {
         let end = reloaded.as_ref().map_or(0, Log::end);
         if end < on_disk {
             let text = format!(
-                "entries up to {on_disk} were acknowledged, and it ends before {end} after an error; {RESTORE_HINT}"
+                "entries before {on_disk} were acknowledged, but after an I/O error the log ends before entry {end}; {RESTORE_HINT}"
             );
             return Err(io::Error::new(io::ErrorKind::InvalidData, text));
         }
@@ -388,7 +388,7 @@ impl View {
     ) -> io::Result<Option<T>> {
         let Some(value) = self.0.rows.get(&row) else { return Ok(None) };
         stored::decode(value).map(Some).map_err(|error| {
-            io::Error::new(io::ErrorKind::InvalidData, format!("row {row:?}: {error}"))
+            io::Error::new(io::ErrorKind::InvalidData, format!("invalid metadata record {row:?}: {error}"))
         })
     }
 

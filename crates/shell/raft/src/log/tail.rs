@@ -150,7 +150,7 @@ mod tests {
         assert_eq!(
             tail.first_index(),
             Some(4),
-            "four are on disk, and the rest is above the limit"
+            "all four flushed entries are evicted, since the rest exceeds the limit"
         );
         tail.mark_flushed(7);
         assert_eq!(tail.first_index(), Some(7));

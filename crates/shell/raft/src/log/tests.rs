@@ -218,7 +218,7 @@ async fn disk_reads_do_not_wait_for_writes() {
     std::thread::spawn(move || sender.send(shared.read(0, 41, usize::MAX)));
     let read = channel_end.recv_timeout(Duration::from_secs(30));
     disk.release_syncs();
-    assert_eq!(read.unwrap().unwrap().len(), 41, "while it is synced");
+    assert_eq!(read.unwrap().unwrap().len(), 41, "while a sync is in progress");
     on_disk.await.unwrap().unwrap();
 }
 
@@ -337,14 +337,14 @@ async fn a_transaction_is_bounded_in_bytes() {
     for on_disk in waiting {
         on_disk.await.unwrap().unwrap();
     }
-    // 20 MB in transactions of 4 MiB, each of which may exceed that by one entry, and the commit
-    // that was held.
+    // Expects 20 MB in commits of 4 MiB, each of which may exceed that by one entry, plus the
+    // commit whose sync was blocked.
     let commits = log.counters().commits.load(Ordering::Relaxed) - before;
     assert!((5..=6).contains(&commits), "{commits}");
 }
 
-/// Crashes between any two writes to the file, and in the middle of them. Any part of the unsynced
-/// data may be lost.
+/// Simulates crashes between and during writes to the file. Any part of the unsynced data may be
+/// lost.
 #[tokio::test]
 async fn acknowledged_entries_survive_any_crash() {
     for seed in 0..4 {
@@ -455,7 +455,7 @@ fn foreign_file_error_names_the_file() {
     let path = directory.path().join("raft.db");
     fs::write(&path, "certainly not a database. ".repeat(1000)).unwrap();
     let error = open_error(&path);
-    assert!(error.contains("raft.db\" cannot be used: it is damaged or no raft log"), "{error}");
+    assert!(error.contains("raft.db\" cannot be used: it is corrupt or not a Raft log"), "{error}");
     assert!(error.contains("restore the data directory from a backup"), "{error}");
 
     let path = directory.path().join("other.db");
@@ -469,7 +469,7 @@ fn foreign_file_error_names_the_file() {
     write.commit().unwrap();
     drop(other);
     let error = open_error(&path);
-    assert!(error.contains("it is the database of another program"), "{error}");
+    assert!(error.contains("it is a database of another program"), "{error}");
 }
 
 #[test]

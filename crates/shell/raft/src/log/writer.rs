@@ -35,13 +35,14 @@ pub(super) enum Job {
         vote: Vote,
         done: Done,
     },
-    /// Only a hint, so it is written with the next commit and does not wake the writer.
+    /// Saves the committed log ID. It is only a hint, so it is written with the next commit and
+    /// does not wake the writer.
     SaveCommitted(Option<LogId>),
     Truncate {
         from: u64,
         done: Done,
     },
-    /// Has no completion notification.
+    /// Purges entries up to and including this ID. Completion is not reported.
     Purge(LogId),
 }
 
@@ -167,7 +168,7 @@ impl Writer {
     }
 }
 
-/// The jobs that become one transaction.
+/// Jobs that are written in a single commit.
 #[derive(Default)]
 struct Batch {
     changes: Vec<Change>,

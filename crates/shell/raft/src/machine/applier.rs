@@ -44,7 +44,7 @@ pub(crate) fn check_apply_version(store: &Store, supported: u32) -> Result<(), S
     let agreed = store.apply_version();
     if agreed > supported {
         return Err(format!(
-            "the cluster agreed on commands of version {agreed}, this release knows up to {supported}; start the newer release again"
+            "the cluster is at command version {agreed}, but this release supports up to {supported}; run the newer release"
         ));
     }
     Ok(())
@@ -157,13 +157,13 @@ impl Applier {
         let (envelope, wall_clock) = Envelope::decode_with_wall_clock(&write.0).map_err(|error| {
             // Omit the decoder's message, which may quote a secret.
             let cause = match error {
-                StoredBytesError::Damaged(_) => "it is damaged".to_owned(),
+                StoredBytesError::Damaged(_) => "it is corrupt".to_owned(),
                 newer @ (StoredBytesError::Newer { .. } | StoredBytesError::UnknownCommand { .. }) => {
                     newer.to_string()
                 }
             };
             let index = id.index;
-            let text = format!("committed log entry {index} cannot be applied: {cause}; no entry is ever skipped, so this server stops here");
+            let text = format!("committed log entry {index} cannot be applied: {cause}; entries cannot be skipped, so this server has stopped applying the log");
             self.failure.record_fatal(io::Error::new(io::ErrorKind::InvalidData, text))
         })?;
         let applied = self.store.apply_with_wall_clock(id.index, &envelope, wall_clock);

@@ -63,10 +63,10 @@ fn on_disk(directory: &Path) -> Machine {
 #[tokio::test]
 async fn undecodable_entry_halts_apply() {
     for (bytes, expected) in [
-        (b"nonsense".to_vec(), "it is damaged"),
+        (b"nonsense".to_vec(), "it is corrupt"),
         (
             Envelope { format: FORMAT + 1, ..newer() }.encode().unwrap(),
-            "start the newer release again",
+            "run the newer release",
         ),
     ] {
         let mut machine = machine();
@@ -82,7 +82,7 @@ async fn undecodable_entry_halts_apply() {
         assert_eq!(
             keys(&machine.publisher().version().store),
             ["a", "b"],
-            "what came before is there"
+            "earlier entries stay applied"
         );
         assert_eq!(machine.applied_state().await.unwrap().0, Some(log_id(1, 2)));
     }
@@ -110,14 +110,14 @@ async fn batch_is_published_once_with_all_touched_rows() {
     let mut machine = machine();
     let mut subscription = machine.publisher().subscribe(None);
     apply(&mut machine, [put(1, "a"), put(2, "b")]).await.unwrap();
-    let Some(Change::Batch(batch)) = subscription.next().await else { panic!("a batch") };
+    let Some(Change::Batch(batch)) = subscription.next().await else { panic!("expected a batch") };
     assert_eq!(batch.store.index(), 2);
     assert_eq!(batch.touched.len(), 2);
     // A blank entry advances the log without notifying subscribers.
     let blank = Entry { log_id: log_id(2, 3), payload: EntryPayload::Blank };
     apply(&mut machine, [blank]).await.unwrap();
     apply(&mut machine, [put(4, "c")]).await.unwrap();
-    let Some(Change::Batch(batch)) = subscription.next().await else { panic!("a batch") };
+    let Some(Change::Batch(batch)) = subscription.next().await else { panic!("expected a batch") };
     assert_eq!(batch.store.index(), 4);
     assert_eq!(*machine.publisher().applied_term().borrow(), 1);
 }
@@ -130,7 +130,7 @@ async fn lagging_subscriber_gets_rescan() {
         apply(&mut machine, [put(index, "a")]).await.unwrap();
     }
     assert!(matches!(subscription.next().await, Some(Change::Rescan)));
-    let Some(Change::Batch(next)) = subscription.next().await else { panic!("a batch") };
+    let Some(Change::Batch(next)) = subscription.next().await else { panic!("expected a batch") };
     assert!(next.store.index() > 700);
 }
 
@@ -165,7 +165,7 @@ async fn failed_snapshot_does_not_stop_apply() {
     apply(&mut machine, [put(2, "b")]).await.unwrap();
     let mut finished = machine.finished_snapshots();
     let built = machine.get_snapshot_builder().await.build_snapshot().await.unwrap();
-    assert_eq!(built.meta.last_log_id, Some(log_id(1, 1)), "the one before");
+    assert_eq!(built.meta.last_log_id, Some(log_id(1, 1)), "the previous snapshot is returned");
     tokio::time::timeout(Duration::from_secs(30), finished.changed()).await.unwrap().unwrap();
     assert_eq!((machine.built_snapshots(), machine.failure.get()), (1, None));
     apply(&mut machine, [put(3, "c")]).await.unwrap();

@@ -31,7 +31,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn end_cancels_later_waits() {
+    fn cancel_interrupts_later_waits() {
         let pause = Pause::default();
         assert!(!pause.wait(Duration::ZERO));
         pause.end();

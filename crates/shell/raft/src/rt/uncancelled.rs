@@ -48,7 +48,7 @@ impl<T: Send + 'static> Drop for Uncancelled<T> {
 
 impl<T: Send + 'static> fmt::Debug for Uncancelled<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Uncancelled").finish_non_exhaustive()
+        f.debug_struct("SpawnOnDrop").finish_non_exhaustive()
     }
 }
 

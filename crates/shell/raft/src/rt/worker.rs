@@ -10,7 +10,7 @@ use super::channel::watch;
 
 /// The worker has stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the worker has ended")]
+#[error("the worker has stopped")]
 pub struct Closed;
 
 /// A named thread with an unbounded queue. Senders must limit the work in flight.
@@ -170,7 +170,7 @@ mod tests {
         release.send(()).unwrap();
         worker.close().await;
         assert_eq!(worker.send(4), Err(Closed));
-        assert!(batches.recv().is_err(), "the handler is gone when close returns");
+        assert!(batches.recv().is_err(), "the handler is dropped before close returns");
     }
 
     #[tokio::test]

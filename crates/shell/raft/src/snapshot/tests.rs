@@ -111,13 +111,13 @@ fn corrupt_snapshot_is_named_and_previous_is_usable() {
     for length in 0..intact.len() {
         open_error(&intact[..length]);
     }
-    assert!(open_error(&[&intact[..], b"more"].concat()).contains("bytes and has"));
+    assert!(open_error(&[&intact[..], b"more"].concat()).contains("bytes long but is"));
     let mut newer = intact.clone();
     newer[11] += 1;
     let error = open_error(&newer);
-    assert!(error.contains("it has snapshot format 2, this release reads up to 1"), "{error}");
+    assert!(error.contains("it uses snapshot format 2, but this release supports up to 1"), "{error}");
     assert!(
-        error.contains("move it away to start from the snapshot before it and the log"),
+        error.contains("move it elsewhere to recover from the previous snapshot and the log"),
         "{error}"
     );
 
@@ -125,7 +125,7 @@ fn corrupt_snapshot_is_named_and_previous_is_usable() {
     fs::write(path.join("snapshot-10"), &intact).unwrap();
     let error = Snapshots::open(path).unwrap_err().to_string();
     assert!(
-        error.contains("snapshot-10\" cannot be used: its name does not fit its content"),
+        error.contains("snapshot-10\" cannot be used: its name does not match its log index"),
         "{error}"
     );
 

@@ -99,7 +99,7 @@ async fn disk_fault_rejects_writes_and_recovers_without_restart() {
             let rejected = put(&consensus, "refused", b"").await.unwrap_err();
             assert!(matches!(rejected, ProposeError::Failed { .. }), "{rejected}");
             let text = rejected.to_string();
-            assert!(text.starts_with("writes are refused: cannot write \"raft.db\": "), "{text}");
+            assert!(text.starts_with("writes are disabled: cannot write \"raft.db\": "), "{text}");
             assert!(text.ends_with(
                 "free disk space or fix the disk, and writes will resume automatically"
             ));
@@ -182,7 +182,7 @@ async fn acknowledged_writes_survive_repeated_disk_faults() {
     let stored = keys(&consensus.store());
     // Unconfirmed writes may have been applied after `before` was read.
     for (key, value) in &before {
-        assert_eq!(stored.get(key), Some(value), "{key} was there");
+        assert_eq!(stored.get(key), Some(value), "{key} existed before the restart");
     }
     for key in &acknowledged {
         assert_eq!(
@@ -193,7 +193,7 @@ async fn acknowledged_writes_survive_repeated_disk_faults() {
     }
     for (key, value) in &stored {
         assert_eq!(value, key.as_bytes(), "the value is complete");
-        assert!(acknowledged.contains(key) || unconfirmed.contains(key), "{key} was refused");
+        assert!(acknowledged.contains(key) || unconfirmed.contains(key), "{key} is stored although its write was rejected");
     }
     consensus.shutdown().await;
 }
@@ -295,7 +295,7 @@ async fn single_server_raises_version_and_rejects_downgrade() {
     consensus.shutdown().await;
 
     let expected = format!(
-        "the cluster agreed on commands of version {newer}, this release knows up to {}; start the newer release again",
+        "the cluster is at command version {newer}, but this release supports up to {}; run the newer release",
         state::APPLY_VERSION
     );
     let consensus = match Consensus::open(options(state::APPLY_VERSION)).await {

@@ -32,8 +32,8 @@ pub struct Identity {
     expires_at: Option<Instant>,
     /// Watch on the token and its roles and policies.
     registration: Option<Registration>,
-    /// Recent cached results that are fully visible to this identity, so that their rows are not
-    /// filtered again.
+    /// Recent cached results that are known to be fully visible to this identity, so that filtering
+    /// can be skipped for them.
     unfiltered_results: Mutex<Vec<Weak<ResultWatch>>>,
 }
 
@@ -84,7 +84,8 @@ impl Identity {
         &self.accessor
     }
 
-    /// Returns the caller's token; `None` for anonymous callers or if ACLs are disabled.
+    /// Returns the caller's token; `None` for anonymous, agent, server and recovery callers, or if
+    /// ACLs are disabled.
     pub fn token(&self) -> Option<&Arc<Token>> {
         self.token.as_ref()
     }

@@ -71,7 +71,7 @@ pub(crate) async fn write_builtin_acl(replica: &Replica) -> Result<(), RpcError>
         let stored = replica.store().query(&query);
         let policy = match stored {
             Some(stored) if stored.rules == policy.rules => continue,
-            // Users may have changed its name and its description.
+            // Update only the rules, because users may have changed the name and description.
             Some(stored) => Policy { rules: policy.rules, ..Policy::clone(&stored) },
             None => policy,
         };
@@ -93,7 +93,7 @@ pub(crate) async fn write_builtin_acl(replica: &Replica) -> Result<(), RpcError>
     token.description = "Initial Management Token".into();
     token.grants.policies = vec![management_link()];
     token.create_time = replica.now();
-    // It counts as the ACL bootstrap if there has been none.
+    // If ACLs have not been bootstrapped yet, creating this token counts as the bootstrap.
     let command = match replica.store().acl_is_bootstrapped() {
         false => AclCommand::Bootstrap { token, reset: None },
         true => AclCommand::TokenPut { token, create: true },

@@ -9,7 +9,7 @@ use raft::rt::{self, Instant};
 /// Age at which a key set is refreshed. This bounds how long a key is accepted after a reachable
 /// provider revokes it.
 const LIFETIME: Duration = Duration::from_secs(300);
-/// Maximum age of a set that is used while refreshing it fails.
+/// Maximum age up to which a cached key set is still used when refreshing it fails.
 const MAX_STALE: Duration = Duration::from_secs(24 * 3_600);
 /// Interval between attempts to refresh a stale set. Logins in between do not wait for a provider
 /// that is down.
@@ -169,7 +169,7 @@ mod tests {
             (true, false),
             "logins skip the fetch during the backoff"
         );
-        assert_eq!(log_in(false, false).await, (false, true), "an unknown key");
+        assert_eq!(log_in(false, false).await, (false, true), "an unknown key must trigger a fetch");
         tokio::time::advance(REFRESH_INTERVAL).await;
         assert_eq!(log_in(false, true).await, (true, true));
         tokio::time::advance(MAX_STALE).await;

@@ -16,10 +16,10 @@ use parking_lot::{Mutex, MutexGuard};
 
 use crate::RpcError;
 
-/// Minimum length of a policy that is cached in parsed form, in bytes. Shorter ones, such as those
-/// of identities, are cheaper to parse again.
+/// Minimum length of a policy that is cached in parsed form, in bytes. Shorter ones, such as the
+/// synthetic policies of service and node identities, are cheaper to parse again.
 const MIN_CACHED_TEXT: usize = 512;
-/// Number of merged sets below which unused ones are not removed.
+/// Minimum number of merged rule sets at which unused entries are pruned.
 const MIN_PRUNED: usize = 16;
 
 #[derive(Debug)]
@@ -95,7 +95,7 @@ impl RuleCache {
             return Ok(cached);
         }
         let rules = Arc::new(policy.load_rules().map_err(|error| {
-            RpcError::Internal(format!("the policy \"{}\" cannot be read: {error}", policy.name))
+            RpcError::Internal(format!("failed to parse policy \"{}\": {error}", policy.name))
         })?);
         if is_cached(policy) {
             self.entries().parsed.insert(key, Arc::downgrade(&rules));

@@ -210,7 +210,7 @@ impl TokenWriter {
             && !self.replica.store().acl_is_bootstrapped()
         {
             // The leader is about to write the configured token; a bootstrap must not race it.
-            let text = "Permission denied: the first token is that of acl.tokens.initial_management; use it";
+            let text = "Permission denied: acl.tokens.initial_management is configured; use that token instead of bootstrapping";
             return Err(RpcError::PermissionDenied(text.to_owned()));
         }
         let secret = match params.secret {
@@ -248,7 +248,7 @@ impl TokenWriter {
         let exists = || self.replica.store().query(&query).is_some();
         while !exists() {
             if !matches!(rt::timeout_at(deadline, changes.next()).await, Ok(Some(_))) {
-                let text = "the built-in policies are not written yet; try again";
+                let text = "the built-in policies have not been created yet; try again";
                 return Err(RpcError::Unavailable(text.to_owned()));
             }
         }
@@ -278,7 +278,7 @@ fn take_reset(path: PathBuf, last: u64) -> Result<Option<u64>, RpcError> {
     };
     let Ok(written) = text.trim().parse::<u64>() else {
         return Err(RpcError::InvalidRequest(format!(
-            "{} must hold the number {last} and nothing else",
+            "{} must contain only the number {last}",
             path.display()
         )));
     };

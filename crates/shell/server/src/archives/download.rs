@@ -28,7 +28,7 @@ pub(super) fn chunks(
         let (result, forwarded) = tokio::join!(writing, forward(written, to_reader, stall_timeout));
         let result = forwarded.and_then(|()| result.map_err(io::Error::other)?);
         if let Err(error) = &result {
-            tracing::warn!(%error, "a snapshot was not sent completely");
+            tracing::warn!(%error, "snapshot download did not complete");
         }
         result
     });
@@ -39,7 +39,8 @@ pub(super) fn chunks(
     tokio_stream::wrappers::ReceiverStream::new(chunks).map(Ok).chain(end).boxed()
 }
 
-/// Applies the timeout, for which the blocking thread has no timer.
+/// Forwards chunks to the reader and enforces the stall timeout, because the blocking thread cannot
+/// use async timers.
 async fn forward(
     mut from: mpsc::Receiver<Bytes>,
     to: mpsc::Sender<Bytes>,
@@ -48,7 +49,7 @@ async fn forward(
     while let Some(chunk) = from.recv().await {
         let sent = rt::timeout_at(rt::now() + stall_timeout, to.send(chunk)).await;
         let stalled = |_| {
-            let text = format!("the client read nothing for {} s", stall_timeout.as_secs());
+            let text = format!("timed out after the client read no data for {} s", stall_timeout.as_secs());
             io::Error::new(io::ErrorKind::TimedOut, text)
         };
         sent.map_err(stalled)?.map_err(|_| disconnected())?;

@@ -119,9 +119,9 @@ impl SnapshotRestorer {
         drop(restore_lock);
         restored?;
         for warning in &warnings {
-            tracing::warn!("restored an archive: {warning}");
+            tracing::warn!("snapshot restore: {warning}");
         }
-        tracing::info!(index = self.replica.store().index(), "an archive was restored");
+        tracing::info!(index = self.replica.store().index(), "restored a snapshot");
         self.reinitialize().await;
         Ok(warnings)
     }
@@ -167,7 +167,8 @@ impl SnapshotRestorer {
     /// Reconciles this server with the restored data: rewrites the configured token, reissues the
     /// server certificate, and resets the peering streams, whose secrets were replaced.
     async fn reinitialize(&self) {
-        // The configured token comes first: it may be the operator's only way back in.
+        // Write the configured management token first: it may be the operator's only working token
+        // after the restore.
         if self.replica.options().acl.enabled
             && let Err(error) = write_builtin_acl(&self.replica).await
         {
@@ -186,8 +187,8 @@ impl SnapshotRestorer {
     }
 }
 
-/// Discards a CA that cannot sign, such as one with a P-224 key or with the key of another
-/// certificate, so that the leader creates one that can. Returns the warning, if one is due.
+/// Discards a CA that cannot sign, such as one with a P-224 key or a mismatched key, so that the
+/// leader creates a new one. Returns a warning if the CA was discarded or its root has expired.
 fn check_ca(store: &mut Store, now: Timestamp) -> Option<String> {
     let ca = store.ca_state()?;
     let Some(root) = ca.active().filter(|root| pki::is_key_of(&ca.private_key, root)) else {
@@ -198,7 +199,7 @@ fn check_ca(store: &mut Store, now: Timestamp) -> Option<String> {
     };
     (root.not_after < now).then(|| {
         format!(
-            "the CA root in the archive expired at {}, and signs no certificates: set another with consul connect ca set-config",
+            "the CA root in the archive expired at {} and cannot sign certificates; set a new one with consul connect ca set-config",
             root.not_after
         )
     })
@@ -209,7 +210,7 @@ fn former_servers_warning(nodes: &[String]) -> Option<String> {
     let names: Vec<String> = nodes.iter().map(|node| node.escape_default().to_string()).collect();
     (!names.is_empty()).then(|| {
         format!(
-            "former servers lose the service consul, and their nodes are removed unless they have other services, checks or sessions: {}",
+            "the consul service is deregistered from former servers, and their nodes are removed unless they have other services, checks or sessions: {}",
             names.join(", ")
         )
     })
@@ -234,7 +235,7 @@ fn lost_services_warning(store: &Store, node: &Str, known: &[(Str, Str)]) -> Opt
         services.iter().filter(|service| !is_known(&ScopedId::from_service(service))).count();
     (lost > 0).then(|| {
         format!(
-            "this server's node loses {lost} of its services, which its agent does not have: register them again, or bring the folders services and checks of the old data directory"
+            "{lost} of this node's restored services are not registered with the local agent and will be deregistered; register them again, or copy the services and checks directories from the old data directory"
         )
     })
 }
@@ -248,11 +249,11 @@ fn absent_agents_warning(nodes: usize, grace: u64, until: u64) -> Option<String>
         _ => format!("{nodes} nodes of other agents"),
     };
     if grace == 0 {
-        return Some(format!("{nodes}: removed with all services, as agents get no time to join"));
+        return Some(format!("{nodes}: removed with all services, because the rejoin grace period is zero"));
     }
     let until = Timestamp::from_millis(until / 1_000 * 1_000);
     Some(format!(
-        "{nodes}: kept with all services until {until}, then removed; consul members shows which, and docs/operations/backup.md how to keep them"
+        "{nodes}: kept with all services until {until}, then removed; run consul members to list them, and see docs/operations/backup.md to keep them"
     ))
 }
 

@@ -24,7 +24,7 @@ pub struct SaveArchive {
     pub is_stale: bool,
 }
 
-/// An archive, which is written while it is read.
+/// A snapshot archive that is generated as it is streamed.
 pub struct SavedArchive {
     /// The archive's bytes, which include tokens and keys. An error means that the archive is
     /// incomplete.
@@ -59,7 +59,8 @@ impl SnapshotSaver {
         let permit = permit.map_err(|error| RpcError::internal(&error))?;
         let (store, term) =
             (self.replica.store(), self.replica.consensus().leadership().borrow().term);
-        // The thread holds the permit, because it goes on if the request is cancelled.
+        // The blocking thread holds the permit, because it keeps running if the request is
+        // cancelled.
         let prepared =
             rt::blocking(move || (store.prepare_archive(term, rt::unix_millis()), permit));
         let (prepared, permit) = prepared.await.map_err(|error| RpcError::internal(&error))?;

@@ -17,8 +17,8 @@ use crate::RpcError;
 /// Number of bytes that are collected before they are written to the file.
 const BUFFER_BYTES: usize = 1 << 20;
 
-/// The archive of a restore that has begun. Other restores wait until it is restored or dropped,
-/// so a server holds one archive at most.
+/// The archive being uploaded for a restore. Other restores wait until it is restored or dropped,
+/// so a server holds at most one archive.
 pub struct ArchiveUpload {
     pub(super) spool: Spool,
     pub(super) lock: OwnedMutexGuard<()>,
@@ -48,7 +48,7 @@ impl ArchiveUpload {
             return Ok(());
         }
         Err(RpcError::TooLarge(format!(
-            "nothing was restored: the archive has more than {MAX_ARCHIVE_BYTES} bytes, the maximum for a restore: delete data in its cluster and save it again"
+            "nothing was restored: the archive exceeds the maximum size of {MAX_ARCHIVE_BYTES} bytes; delete data in the source cluster and save a new snapshot"
         )))
     }
 
@@ -67,7 +67,7 @@ impl ArchiveUpload {
         let written = rt::blocking(move || match self.spool.write_buffer(&directory) {
             Ok(()) => Ok(self),
             Err(error) => Err(RpcError::Unavailable(format!(
-                "nothing was restored: the archive cannot be written to {}: {error}; a restore needs free space there for it",
+                "nothing was restored: the archive cannot be written to {}: {error}; check the free disk space",
                 directory.display()
             ))),
         });

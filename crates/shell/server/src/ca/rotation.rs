@@ -16,11 +16,11 @@ pub struct SetCa {
     pub index: Option<u64>,
 }
 
-/// Replaces the log's advice to make the write smaller, which the caller cannot follow.
+/// Replaces the generic advice of a "too large" error with advice that applies to the CA.
 pub(super) fn with_advice(error: RpcError, roots: usize) -> RpcError {
     match error {
         RpcError::TooLarge(_) => RpcError::TooLarge(format!(
-            "the CA with its {roots} roots is too large for one Raft entry; old roots are removed two LeafCertTTL after their rotation: wait for that, lower LeafCertTTL, or use a smaller RootCert"
+            "the CA with its {roots} roots is too large for one Raft entry; old roots are pruned twice LeafCertTTL after their rotation: wait until then, lower LeafCertTTL, or use a smaller RootCert"
         )),
         other => other,
     }
@@ -70,7 +70,8 @@ fn requested_root(
             let reuses_key = key.expose() == KEY_PLACEHOLDER;
             if reuses_key && !has_custom_key {
                 let text = format!(
-                    "PrivateKey is {KEY_PLACEHOLDER:?}, but the CA has no key of yours to keep"
+                    "PrivateKey is {KEY_PLACEHOLDER:?}, but the CA has no user-provided key to \
+                     keep"
                 );
                 return Err(RpcError::InvalidRequest(text));
             }

@@ -35,7 +35,7 @@ struct VisibleOperations {
     operations: Vec<TxnOperation>,
     /// Index of each operation in the original request.
     original_indexes: Vec<u32>,
-    /// The errors of operations whose rows do not exist for the caller.
+    /// "Not found" errors for operations on rows that are hidden from the caller.
     absent: Vec<TxnError>,
 }
 
@@ -114,7 +114,7 @@ pub(super) async fn execute(
         Ok(Accepted::Results(results)) => {
             Ok(Ok(Transacted::filtered(results, filtered_by_acls, &identity)))
         }
-        Ok(_) => Err(RpcError::Internal("the transaction has no results; please report it".into())),
+        Ok(_) => Err(RpcError::Internal("the transaction returned no results; please report this bug".into())),
         Err(RpcError::Rejected(ApplyError::Txn(errors))) => Ok(Err(renumbered(errors))),
         Err(error) => Err(error),
     }

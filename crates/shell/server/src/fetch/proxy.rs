@@ -1,4 +1,4 @@
-//! Connections through a forward proxy, with the error texts of auth methods.
+//! Connections to identity providers through a forward proxy.
 
 use connector::proxy;
 use http::Uri;

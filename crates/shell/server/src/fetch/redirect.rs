@@ -9,7 +9,8 @@ use super::{FetchResponse, redacted_url};
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Redirect {
     pub(super) url: String,
-    /// Same scheme, host and port. Credentials go only there.
+    /// `true` if the scheme, host and port are unchanged. Credentials are forwarded only in that
+    /// case.
     pub(super) is_same_origin: bool,
 }
 
@@ -22,14 +23,14 @@ pub(super) fn location(response: &FetchResponse) -> Option<&str> {
 /// Resolves `location` against the URL that was requested.
 ///
 /// # Errors
-/// It is not a URL, or leads from HTTPS to anything else.
+/// Fails if the location is not a valid HTTP or HTTPS URL, or downgrades HTTPS to HTTP.
 pub(super) fn resolve(from: &str, location: &str) -> Result<Redirect, String> {
     let invalid = |_| "the redirect's Location is not a URL".to_owned();
     let from = Url::parse(from).map_err(invalid)?;
     let to = from.join(location).map_err(invalid)?;
     if !matches!((from.scheme(), to.scheme()), (_, "https") | ("http", "http")) {
         return Err(format!(
-            "refusing the redirect to {}: it is not HTTPS",
+            "rejected the redirect to {}: the target is not HTTPS",
             redacted_url(to.as_str())
         ));
     }

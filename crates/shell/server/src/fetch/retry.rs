@@ -8,7 +8,8 @@ use super::FetchResponse;
 
 /// Maximum number of retries of one request.
 const MAX_RETRIES: u32 = 10;
-/// No retry starts later than this after the first attempt: a client is waiting for its login.
+/// Maximum time from the first attempt to the start of a retry. Bounded because a client is waiting
+/// for its login.
 const MAX_ELAPSED: Duration = Duration::from_secs(30);
 /// Delay before the first retry, unless the server names one. It doubles with each retry.
 const FIRST_DELAY: Duration = Duration::from_millis(500);
@@ -17,9 +18,9 @@ const FIRST_DELAY: Duration = Duration::from_millis(500);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Retry {
     Never,
-    /// Up to this many times, after a transient status or no response.
+    /// Retries up to this many times after a transient status or a connection failure.
     Times(u32),
-    /// After a transient status with `Retry-After`, as Kubernetes clients do.
+    /// Retries only after a transient status with `Retry-After`, as Kubernetes clients do.
     OnRetryAfter,
 }
 

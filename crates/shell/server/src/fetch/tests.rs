@@ -1,4 +1,4 @@
-//! The client against mock servers and proxies on the loopback address.
+//! Tests of the HTTP client against mock servers and proxies on the loopback address.
 
 use std::sync::{Arc, Mutex};
 
@@ -74,7 +74,7 @@ async fn post_is_not_redirected_and_redirect_loops_end() {
 #[test]
 fn rejects_redirect_from_https_to_http() {
     let error = redirect::resolve("https://idp/keys", "http://u:p@idp/keys?s=1").unwrap_err();
-    assert_eq!(error, "refusing the redirect to http://idp/keys: it is not HTTPS");
+    assert_eq!(error, "rejected the redirect to http://idp/keys: the target is not HTTPS");
     assert!(redirect::resolve("http://idp/keys", "file:///keys").is_err());
     assert!(!redirect::resolve("http://idp/keys", "https://idp/keys").unwrap().is_same_origin);
 }

@@ -43,7 +43,7 @@ impl LimitedBody {
         let length = u32::from_be_bytes(length);
         if self.header_len == HEADER_BYTES && length > MAX_BYTES {
             return Err(Status::out_of_range(format!(
-                "the first message has {length} bytes, at most {MAX_BYTES} are possible"
+                "the first message has {length} bytes, which exceeds the limit of {MAX_BYTES}"
             )));
         }
         Ok(())

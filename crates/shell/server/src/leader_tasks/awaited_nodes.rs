@@ -50,7 +50,7 @@ async fn remove_overdue_nodes(replica: &Replica) -> Result<(), RpcError> {
         return Ok(());
     }
     tracing::warn!(
-        "the agents of {} did not join in time after the restore: removed with their services and sessions",
+        "removing restored nodes with their services and sessions, because their agents did not rejoin in time: {}",
         format_node_names(&overdue)
     );
     while replica.command(Command::NodesExpire).await? == Accepted::Bool(true) {}

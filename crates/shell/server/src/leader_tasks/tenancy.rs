@@ -14,7 +14,7 @@ pub(super) async fn empty_deleted_tenancies(replica: &Replica, term: &Term) {
     loop {
         let emptied = empty_marked(replica).await;
         if let Err(error) = &emptied {
-            tracing::warn!(%error, "failed to empty a deleted partition or namespace; retrying");
+            tracing::warn!(%error, "failed to purge a deleted partition or namespace; retrying");
         }
         if !term.next_change(&mut changes, emptied.is_err()).await {
             return;

@@ -44,6 +44,6 @@ pub(super) async fn reap_tombstones(replica: &Replica, term: &Term) {
 
 async fn reap_tombstones_up_to(replica: &Replica, index: u64) {
     if let Err(error) = replica.command(Command::ReapTombstones { index }).await {
-        tracing::warn!(%error, "failed to reap deleted rows, will retry");
+        tracing::warn!(%error, "failed to reap tombstones; will retry");
     }
 }

@@ -44,7 +44,7 @@ async fn server() -> Server {
     let server = server.await.unwrap();
     let deadline = rt::now() + Duration::from_secs(60);
     while server.store().ca_state().is_none() {
-        assert!(rt::now() < deadline, "there is no CA");
+        assert!(rt::now() < deadline, "timed out waiting for the CA");
         tokio::task::yield_now().await;
     }
     server
@@ -70,7 +70,7 @@ async fn repeated_request_returns_same_peering_token() {
     assert_eq!(token(&server, first).await, original);
     let secret = |text: &str| PeeringToken::decode(text).unwrap().establishment_secret;
     let newer = token(&server, second).await;
-    assert!(!secret(&newer).matches(&secret(&original)), "another request makes another token");
+    assert!(!secret(&newer).matches(&secret(&original)), "a different request ID must produce a different token");
     server.shutdown().await;
 }
 
@@ -80,7 +80,7 @@ async fn repeated_intention_create_is_idempotent() {
     let entry = json!({"Kind": "service-intentions", "Name": "db",
         "Sources": [{"Name": "web", "Action": "allow"}]});
     let ConfigEntry::ServiceIntentions(entry) = ConfigEntry::decode(&entry).unwrap() else {
-        panic!("another kind");
+        panic!("unexpected config entry kind");
     };
     let mut source = entry.sources[0].clone();
     source.legacy_id = "b40faaf3-34aa-349f-3cf2-f5d720240662".into();
@@ -110,7 +110,7 @@ fn serializes_secret_but_redacts_debug_output() {
     });
     let bytes = rmp_serde::to_vec_named(&params).unwrap();
     let Operation::Establish(decoded) = rmp_serde::from_slice(&bytes).unwrap() else {
-        panic!("another operation");
+        panic!("unexpected operation");
     };
     assert_eq!(decoded.peering_token.expose(), "hunter2");
     assert!(!format!("{params:?}").contains("hunter2"));

@@ -116,7 +116,7 @@ impl PeerStreamHandler {
         rt::sleep(REJECT_DELAY).await;
         Err(match Uuid::parse_str(id) {
             Ok(_) => Status::permission_denied("invalid peering establishment secret"),
-            Err(_) => Status::internal("failed to read peering secret: the PeerID is no UUID"),
+            Err(_) => Status::internal("failed to read peering secret: PeerID is not a UUID"),
         })
     }
 
@@ -284,7 +284,7 @@ impl PeerStreamHandler {
 async fn first_message(inbound: &mut Streaming<ReplicationMessage>) -> Result<Open, Status> {
     let first =
         rt::timeout_at(rt::now() + OPEN_TIMEOUT, inbound.message()).await.map_err(|_| {
-            Status::deadline_exceeded("no message came within 10 s of opening the stream")
+            Status::deadline_exceeded("timed out after 10 s waiting for the first message of the stream")
         })?;
     let Some(first) = first? else {
         // The client half-closed the stream without sending a message.
@@ -296,8 +296,9 @@ async fn first_message(inbound: &mut Streaming<ReplicationMessage>) -> Result<Op
     }
 }
 
-/// Returns frames that notify a dialer that its peering is terminated. This is harmless if the
-/// dialer deleted it, and necessary if another cluster that replaced it with a later token did.
+/// Returns frames that notify a dialer that its peering is terminated. This is redundant if this
+/// dialer deleted the peering itself, but necessary if it was deleted by another cluster that
+/// replaced this dialer using a later token.
 fn terminated_stream(id: &str) -> Frames {
     let terminated = ReplicationMessage { payload: Some(Payload::Terminated(Terminated {})) };
     let aborted = Status::aborted(format!("peering is marked as deleted: {id}"));

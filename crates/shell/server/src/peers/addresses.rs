@@ -65,11 +65,11 @@ pub(crate) fn unreachable_addresses(options: &ServerOptions, addresses: &[String
     let is_loopback = |address: &String| {
         address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback())
     };
-    // Not `client_addr`, which would open the HTTP API to the network too.
+    // Do not suggest `client_addr`, which would also expose the HTTP API to the network.
     let setting = if options.grpc_tls_port.is_some() { "grpc_tls" } else { "grpc" };
     if addresses.iter().all(is_loopback) {
         return vec![format!(
-            "the token names {} only, which no other machine can reach: for clusters elsewhere, set bind_addr and addresses.{setting} to this machine's address, or name addresses that lead here with -server-external-addresses",
+            "the token contains only {}, which no other machine can reach; to peer with remote clusters, set bind_addr and addresses.{setting} to this machine's address, or pass reachable addresses with -server-external-addresses",
             addresses.join(", ")
         )];
     }
@@ -85,7 +85,7 @@ pub(crate) fn unreachable_addresses(options: &ServerOptions, addresses: &[String
     }
     let bound: Vec<String> = listeners.iter().map(ToString::to_string).collect();
     vec![format!(
-        "the token names {local_address}, but this server listens for peers on {} only: set addresses.{setting}, or name addresses that lead here with -server-external-addresses",
+        "the token contains {local_address}, but this server listens for peers only on {}; set addresses.{setting}, or pass reachable addresses with -server-external-addresses",
         if bound.is_empty() { "no address".to_owned() } else { bound.join(", ") }
     )]
 }
@@ -103,8 +103,8 @@ pub(crate) fn is_local_address(options: &ServerOptions, address: &str) -> bool {
     })
 }
 
-/// Returns `true` if dialing `dialed` may reach a socket bound to `listener`. Two non-loopback
-/// addresses always may, because of NAT.
+/// Returns `true` if dialing `dialed` may reach a socket bound to `listener`. Any two non-loopback
+/// addresses are assumed to be connected, because there may be NAT between them.
 fn is_reachable_via(listener: IpAddr, dialed: IpAddr) -> bool {
     match listener {
         _ if listener == dialed => true,

@@ -20,7 +20,7 @@ use wire_grpc::{MAX_MESSAGE_BYTES, PeerStreamServiceClient};
 const TCP_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const TLS_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(4);
 /// Error message for an address that does not respond.
-pub(crate) const TIMEOUT_MESSAGE: &str = "no answer in time; is the address reachable from here?";
+pub(crate) const TIMEOUT_MESSAGE: &str = "timed out; check that the address is reachable from this server";
 /// Interval between HTTP/2 pings. Consul acceptors close connections that ping more often than
 /// every 15 s (`peering/T-9`).
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(30);
@@ -44,7 +44,8 @@ pub(crate) struct Target {
 pub(crate) struct ConnectError {
     /// Classification of the failure, for diagnostics.
     pub(crate) finding: Finding,
-    /// Our own deadline passed, as opposed to a timeout that the operating system reported.
+    /// `true` if this module's deadline elapsed, as opposed to a timeout reported by the operating
+    /// system.
     pub(crate) is_deadline_exceeded: bool,
     text: String,
 }
@@ -151,7 +152,7 @@ fn tcp_error(address: &Str, error: &io::Error) -> ConnectError {
         _ => Finding::Unreachable { address, reason: reason.clone() },
     };
     let text = match &finding {
-        Finding::NobodyListens { .. } => format!("nobody listens there: {reason}"),
+        Finding::NobodyListens { .. } => format!("no server is listening: {reason}"),
         _ => format!("tcp connect error: {reason}"),
     };
     ConnectError::new(finding, text)
@@ -183,7 +184,7 @@ fn tls_error(address: &Str, error: &io::Error) -> ConnectError {
         _ => Finding::NoPeerThere { address, reason: reason.clone() },
     };
     let text = match finding {
-        Finding::Starting { .. } => "it is just starting, and has no certificate yet".to_owned(),
+        Finding::Starting { .. } => "the peer is still starting and has no certificate yet".to_owned(),
         _ => reason,
     };
     ConnectError::new(finding, text)

@@ -193,7 +193,7 @@ pub(super) async fn dial_loop(
         if dial.is_deleted {
             tracing::info!(
                 peer_name = %dial.peer_name, %address, error = text, retry_in = ?wait,
-                "a peer has not heard yet that its peering was deleted"
+                "failed to notify the peer that the peering was deleted; retrying"
             );
             continue;
         }
@@ -202,12 +202,12 @@ pub(super) async fn dial_loop(
         if !is_open && previous.as_ref() != Some(&text) {
             tracing::warn!(
                 peer_name = %dial.peer_name, %address, error = text, retry_in = ?wait,
-                "no stream with peer"
+                "failed to connect to peer"
             );
         } else {
             tracing::debug!(
                 peer_name = %dial.peer_name, %address, error = text, retry_in = ?wait,
-                "still no stream with peer"
+                "still unable to connect to peer"
             );
         }
         let failure = DialFailure { address, text, finding: failed.finding };
@@ -245,7 +245,7 @@ async fn opened(
     };
     Some(opened.unwrap_or_else(|_| {
         Err(AttemptError {
-            status: Status::deadline_exceeded("no answer in time"),
+            status: Status::deadline_exceeded("timed out waiting for the peer"),
             finding: Finding::NoAnswer { address: address.into() },
         })
     }))
@@ -363,12 +363,12 @@ async fn send_termination(
         while inbound.message().await?.is_some() {}
         match is_sent {
             true => Ok(StreamEnd::Done { peer_notified: true }),
-            false => Err(Status::unavailable("the stream ended before the last message")),
+            false => Err(Status::unavailable("the stream closed before the termination message was sent")),
         }
     };
     tokio::select! {
         end = rt::timeout_at(rt::now() + Duration::from_millis(DRAIN_MS), drained) => {
-            end.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer in time")))
+            end.unwrap_or_else(|_| Err(Status::deadline_exceeded("timed out waiting for the peer")))
         }
         () = peerings.tasks.stopping() => Ok(StreamEnd::Replaced),
     }

@@ -76,10 +76,11 @@ impl StreamOverlay {
         let is_live = row.peering.state.is_live();
         row.live = is_live.then(|| live(&record, dial_failure, store.index(), clock_offset));
         if let Some(live) = &mut row.live {
-            // A silent peer's exports may have changed since.
+            // A peering that is not active is never synced: the peer's exports may have changed
+            // since the last contact.
             live.synced &= row.peering.state == PeeringState::Active;
             if row.peering.state == PeeringState::Failing && record.link.is_none() {
-                let no_contact = || "it was not heard since this server started".to_owned();
+                let no_contact = || "no contact with the peer since this server started".to_owned();
                 live.trouble.get_or_insert_with(no_contact);
             }
         }
@@ -137,7 +138,7 @@ fn live(
     let too_large = |link: &LinkStatus| {
         let (service, bytes) = link.too_large.first_key_value()?;
         Some(format!(
-            "{service} is not sent: its {bytes} bytes are more than a peer takes (8 MiB), which keeps what it had"
+            "{service} is not exported: its size of {bytes} bytes exceeds the 8 MiB limit, so the peer keeps its previous data"
         ))
     };
     let too_large_at_peer = |link: &LinkStatus| {
@@ -163,7 +164,7 @@ fn live(
                 link.sent_all && link.notified_index >= index && !link.importing && received(link)
             }),
         trouble: dial_failure
-            .map(|failure| format!("no stream with {}: {}", failure.address, failure.text))
+            .map(|failure| format!("failed to connect to {}: {}", failure.address, failure.text))
             .or_else(|| record.last_error.clone())
             .or_else(|| link.and_then(too_large))
             .or_else(|| link.and_then(too_large_at_peer))
@@ -233,7 +234,7 @@ mod tests {
         assert_eq!(reported(LinkStatus { importing: true, ..healthy.clone() }), (false, None));
         let too_large = [("web".into(), 9_000_000)].into();
         let (synced, trouble) = reported(LinkStatus { sent_all: false, too_large, ..healthy });
-        assert!(!synced && trouble.unwrap().starts_with("web is not sent: its 9000000 bytes"));
+        assert!(!synced && trouble.unwrap().starts_with("web is not exported: its size of 9000000 bytes"));
     }
 
     #[test]

@@ -76,7 +76,7 @@ impl Pump {
         };
         // Errors are expected once the peering has ended.
         if let Some(error) = error.as_ref().filter(|_| peerings.is_live(&id)) {
-            tracing::warn!(peer_name = %self.peer_name, peering_id = %id, %error, "stream with peer broke");
+            tracing::warn!(peer_name = %self.peer_name, peering_id = %id, %error, "peering stream failed");
         }
         peerings.streams.end(&id, epoch, error, peerings.replica.clock().millis());
         end
@@ -176,7 +176,7 @@ impl Pump {
                 }
                 ImportStep::Notify(event) => {
                     if let Event::Imported { result: Err(error), .. } = &event {
-                        tracing::warn!(peer_name = %self.peer_name, %error, "import refused");
+                        tracing::warn!(peer_name = %self.peer_name, %error, "import rejected");
                     }
                     self.handle(event);
                     has_notified = true;
@@ -232,7 +232,7 @@ impl Pump {
             None => {}
             Some(ConnectEvent::Connected) => tracing::info!("peer {peer} is connected"),
             Some(ConnectEvent::Reconnected { downtime_ms }) => {
-                tracing::info!("peer {peer} is back after {} of silence", Elapsed(downtime_ms));
+                tracing::info!("peer {peer} reconnected after {}", Elapsed(downtime_ms));
             }
         }
     }

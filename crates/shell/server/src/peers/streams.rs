@@ -136,8 +136,8 @@ impl Registry {
         receiver
     }
 
-    /// Records a stream's status, unless the stream was replaced. Returns an arrival on the peer's
-    /// first message.
+    /// Records a stream's status, unless the stream was replaced. Returns a connect event on the
+    /// peer's first message.
     pub(crate) fn update(&self, id: &Str, epoch: u64, status: &LinkStatus) -> Option<ConnectEvent> {
         let mut entries = self.entries();
         let entry = entries.get_mut(id)?;
@@ -255,8 +255,8 @@ impl Registry {
         self.changed.notify_one();
     }
 
-    /// Waits until a stream begins or ends, or returns at once if one did since the last call. For
-    /// one waiter.
+    /// Waits until a stream begins or ends, or returns immediately if one did since the last call.
+    /// Supports only one waiter.
     pub(crate) async fn changed(&self) {
         self.changed.notified().await;
     }

@@ -12,11 +12,11 @@ use raft::{
 use super::filtered_results::FilteredResults;
 use crate::peers::StreamWatch;
 
-/// Maximum number of encodings cached per result. The first ones stay.
+/// Maximum number of encodings cached per result. Further encodings are not cached.
 const MAX_ENCODINGS: usize = 8;
-/// Larger encodings are not cached.
+/// Maximum size of a cached encoding, in bytes.
 const MAX_ENCODING_BYTES: usize = 1024 * 1024;
-/// Encodings with longer names are not cached.
+/// Maximum length of a cached encoding's name, in bytes.
 const MAX_NAME_BYTES: usize = 1024;
 
 /// The value and index of a query result.
@@ -31,7 +31,7 @@ pub struct CachedResult<T> {
 }
 
 impl<T> CachedResult<T> {
-    /// A result for a single reader. It is not watched and caches no encodings.
+    /// Creates a result for a single reader. It is not watched and caches no encodings.
     pub(crate) fn unshared(value: T, index: u64) -> Arc<Self> {
         Self::new(value, index, None, Encodings(None))
     }
@@ -41,8 +41,8 @@ impl<T> CachedResult<T> {
         Self::new(value, watch.index, Some(Arc::new(watch)), encodings)
     }
 
-    /// An ACL-filtered version of this result. It shares the index and the watch, but never the
-    /// encodings, which contain the hidden rows.
+    /// Creates an ACL-filtered version of this result. It shares the index and the watch, but never
+    /// the encodings, which contain the hidden rows.
     pub(crate) fn filtered(&self, value: T) -> Arc<Self> {
         Self::new(value, self.index, self.watch.clone(), Encodings(None))
     }
@@ -69,7 +69,7 @@ impl<T> CachedResult<T> {
         Arc::try_unwrap(self).map_or_else(|shared| shared.value.clone(), |owned| owned.value)
     }
 
-    /// The index of the last change to the rows read; never 0.
+    /// Returns the index of the last change to the rows that were read; never 0.
     pub const fn index(&self) -> u64 {
         self.index
     }
@@ -77,7 +77,7 @@ impl<T> CachedResult<T> {
     /// Encodes the value, once for all readers that pass the same `name`.
     ///
     /// # Errors
-    /// Those of `encode`.
+    /// Returns the error of `encode`.
     pub fn encoded<E>(
         &self,
         name: &str,
@@ -86,7 +86,7 @@ impl<T> CachedResult<T> {
         self.encodings.get_or_insert(name, || encode(&self.value))
     }
 
-    /// The cache behind [`Self::encoded`], for derived encodings such as a compressed body.
+    /// Returns the cache behind [`Self::encoded`], for derived encodings such as a compressed body.
     pub const fn encodings(&self) -> &Encodings {
         &self.encodings
     }
@@ -175,10 +175,10 @@ struct Encoding {
 }
 
 impl Encodings {
-    /// Returns the encoding called `name`, from `encode` unless it is cached.
+    /// Returns the cached encoding called `name`, or computes it with `encode`.
     ///
     /// # Errors
-    /// Those of `encode`.
+    /// Returns the error of `encode`.
     pub fn get_or_insert<E>(
         &self,
         name: &str,

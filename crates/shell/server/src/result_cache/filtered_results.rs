@@ -29,8 +29,9 @@ impl<T> Default for FilteredResults<T> {
 }
 
 impl<T> FilteredResults<T> {
-    /// The result for `permissions`, from `filter` unless a caller with equal rules holds one.
-    /// `filter` runs under the slot's lock, so concurrent callers wait instead of repeating it.
+    /// Returns the result for `permissions`, calling `filter` unless a caller with equal rules
+    /// still holds one. `filter` runs under the slot's lock, so concurrent callers wait instead of
+    /// repeating the work.
     pub(crate) fn get(
         &self,
         permissions: &Arc<Authorizer>,

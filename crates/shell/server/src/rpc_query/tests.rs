@@ -1,4 +1,4 @@
-//! Every query and its result survive msgpack.
+//! Tests that every query and its result round-trip through msgpack.
 
 use std::{collections::BTreeSet, sync::Arc};
 

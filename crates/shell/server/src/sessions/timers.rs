@@ -181,7 +181,7 @@ mod tests {
         assert_eq!(timers.take_expired(9, start + 2 * TTL), []);
         let deadline = start + 3 * TTL;
         assert_eq!(timers.take_expired(9, deadline), std::slice::from_ref(key));
-        assert!(!timers.renew(key, session, deadline), "it is being ended");
+        assert!(!timers.renew(key, session, deadline), "an expiring session must not be renewable");
         timers.finish_expiry(std::slice::from_ref(key), Some(deadline + TTL));
         assert_eq!(timers.next_deadline(), Some(deadline + TTL), "the expiry is retried");
     }

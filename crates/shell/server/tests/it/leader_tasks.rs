@@ -80,7 +80,7 @@ fn node_id(server: &Server) -> Option<String> {
     found.map(|(node, _)| node.id.to_string())
 }
 
-/// Polls, with a deadline.
+/// Polls until `condition` holds, panicking after 30 seconds.
 async fn wait_until(description: &str, condition: impl Fn() -> bool) {
     let waited = async {
         while !condition() {
@@ -106,8 +106,8 @@ async fn retries_failed_self_registration() {
     drop(server);
 
     let server = started(directory.path(), SECOND).await;
-    wait_until("it has its certificate", || server.certificate().is_ready()).await;
-    assert_eq!(node_id(&server).as_deref(), Some(FIRST), "the name is taken");
+    wait_until("the server certificate is issued", || server.certificate().is_ready()).await;
+    assert_eq!(node_id(&server).as_deref(), Some(FIRST), "the node name must still belong to the first ID");
     let command = Command::Deregister(Deregistration {
         scope: Scope::default(),
         node: "n".into(),
@@ -117,7 +117,7 @@ async fn retries_failed_self_registration() {
     });
     server.cluster().command(&Caller::Server, command).await.unwrap();
     advance_time(Duration::from_secs(60)).await;
-    wait_until("it is registered", || node_id(&server).as_deref() == Some(SECOND)).await;
+    wait_until("the server registers under its new ID", || node_id(&server).as_deref() == Some(SECOND)).await;
     server.shutdown().await;
 }
 
@@ -126,7 +126,7 @@ async fn expires_only_unrenewed_sessions() {
     let directory = tempfile::tempdir().unwrap();
     let server = started(directory.path(), FIRST).await;
     // Leader tasks start only after the certificate is issued.
-    wait_until("it has its certificate", || server.certificate().is_ready()).await;
+    wait_until("the server certificate is issued", || server.certificate().is_ready()).await;
     let (client, tenancy) = (server.cluster(), model::Tenancy::default());
     let mut ids = Vec::new();
     for _ in 0..2 {
@@ -139,10 +139,10 @@ async fn expires_only_unrenewed_sessions() {
     let params = RenewSession { tenancy: tenancy.clone(), id: ids[0].clone() };
     assert!(client.operate(&Caller::Server, params).await.unwrap().is_some());
     advance_time(Duration::from_secs(6)).await;
-    wait_until("the other one ends", || !exists(&ids[1])).await;
+    wait_until("the unrenewed session expires", || !exists(&ids[1])).await;
     assert!(exists(&ids[0]));
     advance_time(Duration::from_secs(15)).await;
-    wait_until("it ends too", || !exists(&ids[0])).await;
+    wait_until("the renewed session expires", || !exists(&ids[0])).await;
     server.shutdown().await;
 }
 
@@ -159,7 +159,7 @@ async fn authorizes_against_latest_write_after_crash() {
         SetPreparedQuery(serde_json::from_value(query).unwrap())
     };
     let server = started_with(first.path(), FIRST, acl()).await;
-    wait_until("it has its certificate", || server.certificate().is_ready()).await;
+    wait_until("the server certificate is issued", || server.certificate().is_ready()).await;
     let mut id = "".into();
     // A write is recorded as committed only by the next one.
     for number in 0..20 {
@@ -181,7 +181,7 @@ async fn authorizes_against_latest_write_after_crash() {
 async fn restored_node_expires_after_a_day_across_restart() {
     let directory = tempfile::tempdir().unwrap();
     let server = started(directory.path(), FIRST).await;
-    wait_until("it has its certificate", || server.certificate().is_ready()).await;
+    wait_until("the server certificate is issued", || server.certificate().is_ready()).await;
     let register = serde_json::json!({"Register": {
         "scope": {"partition": "default", "peer": ""}, "skip_node_update": false,
         "node": {"Node": "away", "Address": "10.0.0.1"}, "service": {"ID": "web", "Service": "web"},
@@ -199,7 +199,7 @@ async fn restored_node_expires_after_a_day_across_restart() {
     drop((client, server));
 
     let server = started(directory.path(), FIRST).await;
-    wait_until("it has its certificate", || server.certificate().is_ready()).await;
+    wait_until("the server certificate is issued", || server.certificate().is_ready()).await;
     let end = || state::awaited_nodes::next_node_deadline(&server.store());
     advance_time(Duration::from_secs(23 * 3_600)).await;
     server.cluster().command(&Caller::Server, Command::NodesExpire).await.unwrap();
@@ -215,7 +215,7 @@ async fn restored_node_expires_after_a_day_across_restart() {
     server.shutdown().await;
 }
 
-/// An archive with one key.
+/// Builds a snapshot archive that contains one key.
 fn archive(key: &str) -> Vec<u8> {
     let put = serde_json::json!({"KvPut": {"entry": {"Key": key}, "cas": null}});
     let command = serde_json::from_value(put).unwrap();
@@ -243,7 +243,7 @@ async fn restore_completes_after_client_disconnects() {
     let upload = upload.append(&archive("one")).await.unwrap();
     let finishing = client.finish_restore(&Caller::Server, upload, RestoreArchive::default());
     assert!(futures_util::FutureExt::now_or_never(finishing).is_none());
-    // The next restore can begin once that one has ended.
+    // The next restore can begin only after the abandoned one has completed.
     drop(client.begin_restore(&Caller::Server).await.unwrap());
     assert!(
         server.store().restored_at() > 0 && !state::restore::is_being_restored(&server.store())

@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// Flags of a valid client agent. Each case is `(flags, invalid HCL, expected error prefix)`.
+/// Flags of a valid client agent.
 const CLIENT: &[&str] = &["-data-dir", "/d", "-bind", "10.0.0.1"];
 const DEV: &[&str] = &["-dev"];
 
@@ -79,7 +79,7 @@ fn node_and_bootstrap_errors_match_consul() {
         (
             CLIENT,
             "server = true bootstrap_expect = 9999999999",
-            "bootstrap_expect cannot be 9999999999. It is too large",
+            "bootstrap_expect cannot be 9999999999: the value is too large",
         ),
         (
             CLIENT,
@@ -290,7 +290,7 @@ fn detects_advertise_addr_and_lists_alternatives() {
     );
     let (address, warnings) = advertised("eth0 203.0.114.5/24 default").unwrap();
     assert_eq!(address, "203.0.114.5");
-    assert!(warnings[0].starts_with("this machine has no private address"), "{warnings:?}");
+    assert!(warnings[0].starts_with("no private address found on this host"), "{warnings:?}");
 }
 
 #[test]
@@ -333,7 +333,7 @@ fn template_must_yield_required_number_of_addresses() {
     let text = "bind_addr: \"{{ GetPublicIP }}\" matches no address on this host";
     assert_eq!(advertise_on_host(MACHINE, none), Err(text.into()));
     let unknown = "bind_addr = \"{{ GetPrivatIP }}\"";
-    let text = "bind_addr: error parsing \"{{ GetPrivatIP }}\": there is no function GetPrivatIP; did you mean GetPrivateIP?";
+    let text = "bind_addr: error parsing \"{{ GetPrivatIP }}\": unknown function GetPrivatIP; did you mean GetPrivateIP?";
     assert_eq!(advertise_on_host(MACHINE, unknown), Err(text.into()));
     // Validating a file for another host does not require templates to match an address.
     let settings = settings(&["-data-dir", "/d"], Format::Hcl, none);

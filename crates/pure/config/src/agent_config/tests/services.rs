@@ -63,7 +63,7 @@ fn validates_sidecar_port_range() {
     assert_eq!(client(&hcl(30_000, 30_000)).ports.sidecar, Some(30_000..=30_000));
     assert_eq!(client(&hcl(0, 0)).ports.sidecar, None);
     let error = build(&["-data-dir", "/d"], &hcl(30_001, 30_000)).unwrap_err().to_string();
-    assert!(error.ends_with("They are 30001 and 30000."), "{error}");
+    assert!(error.ends_with("(min: 30001, max: 30000)"), "{error}");
 }
 
 #[test]

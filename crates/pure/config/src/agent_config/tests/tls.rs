@@ -62,7 +62,8 @@ fn deprecated_keys_map_to_sections() {
     assert_eq!(warnings, [text]);
 }
 
-/// Applying it to gRPC would lock out proxies that have no client certificate.
+/// Applying the deprecated `verify_incoming` to gRPC would lock out proxies that have no client
+/// certificate.
 #[test]
 fn deprecated_verify_incoming_does_not_apply_to_grpc() {
     let files = "cert_file = \"/c\" key_file = \"/k\" ca_file = \"/ca\"";
@@ -167,7 +168,7 @@ fn warns_about_ineffective_tls_settings() {
         "server = true data_dir = \"/d\" ca_file = \"/ca\" cert_file = \"/c\" key_file = \"/k\"
         tls { internal_rpc { verify_incoming = true verify_server_hostname = true } }";
     let (_, warnings) = build(&[], off).unwrap();
-    let none = "has no effect in this version, which lacks: traffic between agents (a cluster is a single server)";
+    let none = "has no effect: this version does not support traffic between agents (a cluster is a single server)";
     assert_eq!(
         warnings,
         [

@@ -19,7 +19,7 @@ pub enum DefaultPolicy {
 /// The compiled rules of a token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Authorizer {
-    /// Most specific first. The first block with a matching rule decides.
+    /// Rule blocks, most specific first. The first block with a matching rule decides.
     blocks: Vec<(TenancyPattern, Block)>,
     /// `blocks` merged with the restrict-only rules, if there are any. Only their denials apply.
     restrictions: Vec<(TenancyPattern, Block)>,
@@ -60,8 +60,8 @@ impl Authorizer {
         denial.or_else(|| decide(&self.blocks, permission))
     }
 
-    /// Returns `true` if a rule block names exactly this partition and, if given, namespace. Such a
-    /// token may learn that they exist.
+    /// Returns `true` if a rule block names exactly this partition and, if given, namespace. A
+    /// token with such rules is allowed to see that the partition or namespace exists.
     pub fn has_rules_for(&self, partition: &str, namespace: Option<&str>) -> bool {
         self.blocks
             .iter()
@@ -134,8 +134,8 @@ fn decide(blocks: &[(TenancyPattern, Block)], permission: &Permission) -> Option
     matching.map(|(_, block)| block).find_map(|block| block.decide(permission))
 }
 
-/// Decides across all namespaces of a partition. For [`Names::Any`] one grant suffices; otherwise
-/// one denial does.
+/// Decides across all namespaces of a partition. For [`Names::Any`], a grant in any block allows
+/// the request; otherwise, a denial in any block denies it.
 fn decide_everywhere(blocks: &[(TenancyPattern, Block)], permission: &Permission) -> Option<bool> {
     let decisive = permission.names == Names::Any;
     let partition = &permission.tenancy.partition;

@@ -102,8 +102,8 @@ impl LabelRules {
         }
     }
 
-    /// Decides whether `access` is granted on all names under `prefix`. A single denying rule under
-    /// it denies the whole.
+    /// Decides whether `access` is granted on all names under `prefix`. Access is denied if any
+    /// rule under the prefix denies it.
     pub(super) fn under_prefix(&self, prefix: &str, access: Access) -> Option<bool> {
         let longest_prefix = self.longest_prefix(prefix).map(|level| level.grants(access));
         let denies = |rules: &BTreeMap<Str, Level>| {

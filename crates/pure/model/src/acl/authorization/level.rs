@@ -40,7 +40,7 @@ impl Level {
         }
     }
 
-    /// Returns `true` if this level grants `access`. Otherwise it denies it.
+    /// Returns `true` if this level grants `access`, and `false` if it denies it.
     pub const fn grants(self, access: Access) -> bool {
         match self {
             Self::Read => matches!(access, Access::Read),

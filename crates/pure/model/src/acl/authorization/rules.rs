@@ -143,10 +143,10 @@ impl Rules {
         self.blocks.entry(pattern.clone()).or_default()
     }
 
-    /// Returns the finalized blocks and limits, each sorted most specific first.
+    /// Returns the finalized rule blocks and restrict-only blocks, each sorted most specific first.
     pub(super) fn into_blocks(mut self) -> [Vec<(TenancyPattern, Block)>; 2] {
-        // A limit may or may not apply, depending on the other rules: `mesh = "READ"` overrides
-        // `operator = "write"`, but yields to `mesh = "write"`.
+        // A restrict-only rule may be superseded by other rules: `mesh = "READ"` overrides
+        // `operator = "write"`, but is overridden by `mesh = "write"`.
         if !self.limits.is_empty() {
             for (pattern, block) in &self.blocks {
                 self.limits.entry(pattern.clone()).or_default().add_all(block);

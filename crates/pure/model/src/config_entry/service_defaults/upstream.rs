@@ -34,7 +34,7 @@ pub struct UpstreamSettings {
     /// Name of the upstream service. Set only in overrides.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub name: Str,
-    /// The peer that it is imported from.
+    /// The peer from which the upstream service is imported.
     pub peer: Str,
     /// Replaces the generated Envoy listener, as JSON.
     #[serde(rename = "EnvoyListenerJSON", skip_serializing_if = "str::is_empty")]

@@ -40,8 +40,9 @@ pub struct Source {
     /// L7 permissions. The first match wins.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub permissions: Vec<IntentionPermission>,
-    /// 9 for exact to exact, 8 for `*` to exact, 6 for exact to `*`, 5 for `*` to `*`; one less for
-    /// a wildcard namespace.
+    /// Precedence by source and destination name: 9 if both are exact, 8 for a wildcard source, 6
+    /// for a wildcard destination, and 5 if both are wildcards. A wildcard source namespace
+    /// subtracts one.
     #[serde(default)]
     pub precedence: u8,
     /// UUID assigned by the legacy intentions API. Config entries cannot set it.

@@ -156,7 +156,7 @@ fn clears_legacy_fields_and_validates_their_timestamps() {
     assert_eq!(intentions.sources[0].legacy_update_time, None);
     assert_eq!(
         ConfigEntry::decode(&source("yesterday")).unwrap_err().to_string(),
-        error_list(&["\"Sources[0].LegacyUpdateTime\" expected a time in RFC 3339, got a string"])
+        error_list(&["\"Sources[0].LegacyUpdateTime\" expected an RFC 3339 timestamp, got a string"])
     );
 }
 

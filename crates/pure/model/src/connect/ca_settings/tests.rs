@@ -76,10 +76,10 @@ fn errors_name_the_setting_and_valid_range() {
             json!({"LeafCertTLL": "1h"}),
             "invalid config key \"Config.LeafCertTLL\"; did you mean LeafCertTTL?",
         ),
-        (json!({"LeafCertTTL": "59m"}), "LeafCertTTL is 59m0s: it must be from 1h to 8760h"),
+        (json!({"LeafCertTTL": "59m"}), "LeafCertTTL is 59m0s: it must be between 1h and 8760h"),
         (
             json!({"LeafCertTTL": "5h", "IntermediateCertTTL": "14h"}),
-            "IntermediateCertTTL is 14h0m0s: it must be at least 3h, and three times LeafCertTTL (5h0m0s)",
+            "IntermediateCertTTL is 14h0m0s: it must be at least 3h and at least three times LeafCertTTL (5h0m0s)",
         ),
         (
             json!({"RootCertTTL": "8759h"}),
@@ -87,11 +87,11 @@ fn errors_name_the_setting_and_valid_range() {
         ),
         (
             json!({"PrivateKeyBits": 224}),
-            "PrivateKeyType \"\" with PrivateKeyBits 224 is not possible: TLS 1.3 has no P-224; use 256, 384 or 521",
+            "PrivateKeyType \"\" with PrivateKeyBits 224 is not supported: P-224 cannot be used with TLS 1.3; use 256, 384 or 521",
         ),
         (
             json!({"PrivateKeyType": "rsa", "PrivateKeyBits": 256}),
-            "PrivateKeyType \"rsa\" with PrivateKeyBits 256 is not possible: an \"rsa\" key must have 2048 or 4096 bits",
+            "PrivateKeyType \"rsa\" with PrivateKeyBits 256 is not supported: an \"rsa\" key must have 2048 or 4096 bits",
         ),
         (
             json!({"RootCert": "x"}),

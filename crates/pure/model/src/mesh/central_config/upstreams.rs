@@ -11,7 +11,7 @@ use crate::{
     config_entry::{Entries, UpstreamSettings},
 };
 
-/// Name of the wildcard upstream, which applies to all upstreams without their own settings.
+/// Name of the wildcard upstream, whose settings apply to every upstream that has none configured.
 const WILDCARD: &str = "*";
 
 /// Opaque config key that carries the mesh gateway mode during merging, although upstreams have a
@@ -20,7 +20,8 @@ const MESH_GATEWAY: &str = "mesh_gateway";
 
 const PROTOCOL: &str = "protocol";
 
-/// Keys whose value comes entirely from the registration or entirely from the entries.
+/// Config keys that are not deep-merged: the value is taken whole from either the registration or
+/// the config entries.
 const ATOMIC_KEYS: [&str; 2] = ["limits", "passive_health_check"];
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]

@@ -134,7 +134,8 @@ impl<'e> Gateway<'e> {
         }];
         conditions.extend(self.listeners.iter().map(|listener| {
             let listener_ref = self.listener_ref(listener);
-            // A TCP connection carries nothing to select among several routes.
+            // A TCP listener cannot choose between several routes, because a connection has no
+            // hostname or path to match on.
             match &*listener.settings.protocol == "tcp" && listener.routes > 1 {
                 true => condition(
                     "Conflicted",
@@ -278,14 +279,14 @@ impl<'e> Route<'e> {
         let is_selected = |listener: &&mut Listener<'_>| {
             section.is_empty() || *listener.settings.name == *section
         };
-        let (mut is_bound, mut reason) = (false, format!("it has no listener {section:?}"));
+        let (mut is_bound, mut reason) = (false, format!("no listener named {section:?}"));
         for listener in gateway.listeners.iter_mut().filter(is_selected) {
             let settings = listener.settings;
             if *settings.protocol != *self.protocol {
                 reason =
                     format!("listener {} is not a {} listener", &*settings.name, self.protocol);
             } else if !self.matches_hostname(&settings.hostname) {
-                reason = format!("listener {} has none of the route's hostnames", &*settings.name);
+                reason = format!("listener {} does not match any of the route's hostnames", &*settings.name);
             } else {
                 listener.routes += 1;
                 is_bound = true;

@@ -116,7 +116,7 @@ pub fn broken_chains(entries: &impl Entries) -> Vec<(ServiceId, InvalidEntry)> {
 }
 
 /// Returns the intentions for `service` and for the services in its partition whose chains can lead
-/// to it. A change to its entries cannot affect any others.
+/// to it. These are the only intentions that a change to the service's entries can affect.
 fn affected_intentions<'e>(
     service: &ServiceId,
     entries: &'e impl Links,
@@ -128,9 +128,10 @@ fn affected_intentions<'e>(
 
 /// Validates the chains of `services` and returns the protocol of each valid one.
 ///
-/// A chain that was already broken does not block the change: deleting a namespace removes its
-/// entries even if others refer to them. Only the chain of `changed`, whose entry is being written,
-/// must not fail in a new way.
+/// A chain that was already broken does not block the change. Such chains exist because deleting a
+/// namespace removes its entries even if other entries refer to them. The exception is the chain of
+/// `changed`, the service whose entry is being written: it is rejected if it fails with a new
+/// error.
 fn check_chains(
     before: &impl Entries,
     after: &impl Entries,

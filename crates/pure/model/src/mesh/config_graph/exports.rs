@@ -25,8 +25,8 @@ pub(super) struct Exports<'e> {
     /// Namespaces exported with `*`, possibly including the wildcard namespace. Only their services
     /// with a resolver can violate a rule.
     wildcard_namespaces: BTreeSet<&'e Str>,
-    /// Explicitly exported services as (namespace, name). Built on the second lookup, because most
-    /// writes look up only one among thousands.
+    /// Explicitly exported services as (namespace, name). Built only on the second lookup, because
+    /// most writes perform a single lookup, for which a linear scan is cheaper.
     names: OnceCell<BTreeSet<(&'e str, &'e str)>>,
     was_queried: Cell<bool>,
 }
@@ -110,7 +110,8 @@ pub(super) fn check_exported_chain(
     if is_http_like(&chain.protocol) {
         return Ok(());
     }
-    // A broken chain, such as after a namespace deletion, had no target and may be fixed.
+    // If the old chain was broken, for example by a namespace deletion, it had no target to
+    // preserve.
     let Ok(old) = compile_for_validation(before, service) else { return Ok(()) };
     let Some(new) = chain.primary_target() else { return Ok(()) };
     if old.primary_target().is_some_and(|old| old.is_same_identity(new)) {

@@ -60,8 +60,8 @@ pub(super) struct Compiler<'e, E> {
     pub(super) entries: &'e E,
     pub(super) request: &'e ChainRequest,
     pub(super) trust_domain: &'e Str,
-    /// Resolvers of the chain's services. No others are consulted, even if one has the name of a
-    /// peer's service.
+    /// Resolvers of the services that are reachable from the chain. Only these are consulted, so a
+    /// local resolver that merely shares the name of a peer's failover target is ignored.
     pub(super) resolvers: Resolvers<'e>,
     /// Used for services without a resolver.
     pub(super) default_resolver: &'e ServiceResolver,

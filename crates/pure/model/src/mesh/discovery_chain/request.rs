@@ -30,8 +30,9 @@ pub enum ChainError {
     /// The entries are inconsistent, for example after a namespace deletion.
     #[error("failed to compile discovery chain: {0}")]
     Broken(String),
-    /// The caller may not read the service. Used within larger responses.
-    #[error("the service may not be seen")]
+    /// The caller is not allowed to read the service. Stands in for a single chain in a response
+    /// that contains several.
+    #[error("the token lacks read permission on the service")]
     Hidden,
 }
 

@@ -91,7 +91,7 @@ impl<'e, E: Entries> Compiler<'e, E> {
             return Ok(());
         }
         reject(format!(
-            "discovery chain {:?} has more than {limit} failover targets and redirects, counted for each subset that it leads to; use fewer subsets or targets",
+            "discovery chain {:?} has more than {limit} failover targets and redirects, counted once per referenced subset; use fewer subsets or targets",
             &*self.request.service.name,
         ))
     }
@@ -178,8 +178,8 @@ impl<'e, E: Entries> Compiler<'e, E> {
         })
     }
 
-    /// Returns the mesh-internal SNI of a local target. Empty for a peer target, whose instances
-    /// carry their own.
+    /// Returns the mesh-internal SNI of a local target. Returns an empty string for a peer target,
+    /// because each imported instance carries the SNI to use.
     fn internal_sni(&self, target: &Target) -> Str {
         let Target { service: ServiceId { tenancy, name }, subset, datacenter, peer } = target;
         if !peer.is_empty() {

@@ -8,8 +8,8 @@ use crate::{
     config_entry::{HeaderModifiers, InvalidEntry, ServiceSplit, reject},
 };
 
-/// Maximum number of flattened splits per chain, counting each header modification as one more.
-/// Nesting multiplies them.
+/// Maximum number of flattened splits per chain, where each header modifier counts as an additional
+/// split. The limit is needed because nested splitters multiply the number of splits.
 const MAX_SPLITS: usize = 10_000;
 
 /// Returns the router and splitter nodes in reverse topological order, failing on a cycle.
@@ -64,7 +64,7 @@ pub(super) fn flatten(
                     *count += costs.sum::<usize>();
                     if *count > MAX_SPLITS {
                         return reject(format!(
-                            "splitter {:?} leads to splitters with more than {MAX_SPLITS} splits and changes of headers together",
+                            "splitter {:?} expands to more than {MAX_SPLITS} nested splits and header modifiers",
                             &**name
                         ));
                     }

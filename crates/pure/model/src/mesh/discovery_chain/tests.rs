@@ -225,7 +225,7 @@ fn limits_the_size_of_flattened_splitters() {
     for service in ["a0", "headers"] {
         let problem = problem(&entries, service);
         assert!(
-            problem.ends_with("than 10000 splits and changes of headers together"),
+            problem.ends_with("than 10000 nested splits and header modifiers"),
             "{problem}"
         );
     }

@@ -48,23 +48,23 @@ fn errors_explain_the_cause_without_leaking_content() {
         // Includes a cut at a multiple of four, which leaves valid base64.
         let truncated = decode(&encoded[..end]);
         assert!(
-            truncated.ends_with("it ends too early; copy the whole token again"),
+            truncated.ends_with("unexpected end of input; copy the whole token again"),
             "{truncated}"
         );
     }
     let changed = decode(&encoded.replace('I', "!"));
     assert!(changed.ends_with("the token is truncated or corrupted; copy the whole token again"));
     for quoted in ["“abc”", "'abc'", "\"abc"] {
-        assert!(decode(quoted).ends_with("the token is in quotes; leave them out"), "{quoted}");
+        assert!(decode(quoted).ends_with("the token is in quotes; remove them"), "{quoted}");
     }
     for name in ["token.txt", "/tmp/token", "../peering_token.json"] {
-        assert!(decode(name).ends_with("write @ before the name"), "{name}");
+        assert!(decode(name).ends_with("prefix the name with @"), "{name}");
     }
     let jwt = "eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiJhZG1pbiIsImF1ZCI6IlNvbHIifQ.5T7L_L1MPfQ_5FjKGa1fTPqrzwK4bNSM812nW6oyjb8";
     assert!(decode(jwt).contains("this looks like a JWT, not a peering token"));
     let truncated = STANDARD.encode(r#"{"EstablishmentSecret":"s3cret"#);
     assert!(
-        decode(&truncated).contains("ends too early") && !decode(&truncated).contains("s3cret")
+        decode(&truncated).contains("unexpected end of input") && !decode(&truncated).contains("s3cret")
     );
 
     let empty = PeeringToken::decode("e30=").unwrap().validate().unwrap_err();

@@ -14,8 +14,9 @@ pub fn peering_command(store: &Store, verb: &str, partition: &str, name: &str) -
     format!("consul peering {verb}{} -name {}", partition_flag(store, partition), quoted(name))
 }
 
-/// Returns a flag such as ` -partition team`. If several partitions exist, the default one is named
-/// too, because otherwise the environment or the token would select the partition.
+/// Returns a flag such as ` -partition team`, or an empty string if only the default partition
+/// exists. If there are several, the default one is named too, because otherwise the environment or
+/// the token would select the partition.
 pub(super) fn partition_flag(store: &Store, partition: &str) -> String {
     match store.query(&query::PartitionList).len() == 1 && partition == DEFAULT {
         true => String::new(),

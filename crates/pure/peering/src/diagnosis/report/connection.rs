@@ -79,7 +79,7 @@ pub(super) fn render_finding(finding: &Finding, context: &ReportContext<'_>) -> 
                 .detail(format!("It expired on {}; the local time is {}.", format_minute(*ended), format_minute(*here)))
                 .detail("Servers renew it well in advance, so one of the two clocks is wrong or that server is unhealthy.")
                 .step("On both clusters:", "timedatectl", "")
-                .step(&on_peer, "consul members", "is the server running?")
+                .step(&on_peer, "consul members", "checks that the server is running")
         }
         Finding::Stranger { address, reason } => with_reestablish_steps(
             Report::new(format!("the server at {address} is not {peer}"))
@@ -127,7 +127,7 @@ pub(super) fn render_finding(finding: &Finding, context: &ReportContext<'_>) -> 
         Finding::Silent => Report::new(format!("the stream is open, but {peer} is not responding"))
             .detail("Its server is hung, or packets are being dropped. After two minutes without a message the stream")
             .detail("is closed.")
-            .step(&on_peer, "consul members", "is the server responding?"),
+            .step(&on_peer, "consul members", "checks that the server is responding"),
         Finding::TokenUnused => {
             let establish =
                 format!("consul peering establish -name {} -peering-token @token", context.local_name);
@@ -141,14 +141,14 @@ pub(super) fn render_finding(finding: &Finding, context: &ReportContext<'_>) -> 
         Finding::DeletedHere => {
             Report::new("it was deleted here, and its imported services are being removed".to_owned())
         }
-        _ => Report::new("this version cannot describe the finding".to_owned()),
+        _ => Report::new("unknown finding (not supported by this version)".to_owned()),
     }
 }
 
 fn connection_refused(address: &str, on_peer: &str) -> Report {
     let report = Report::new(format!("nothing is listening at {address} (connection refused)"))
         .detail("The host is reachable but the port is closed: the server is stopped, or it listens on another address.")
-        .step(on_peer, "consul members", "is the server running?");
+        .step(on_peer, "consul members", "checks that the server is running");
     match split_host_port(address).0.parse::<IpAddr>() {
         Ok(ip) if !ip.is_loopback() => {
             let setting = format!("addresses {{ grpc_tls = \"{ip}\" }}");
@@ -162,7 +162,7 @@ fn connection_timeout(address: &str, on_peer: &str) -> Report {
     let (host, port) = split_host_port(address);
     Report::new(format!("no response from {address}"))
         .detail("The connection timed out: the host is down, or a firewall between the clusters drops the packets.")
-        .step(on_peer, "consul members", "is the server running?")
+        .step(on_peer, "consul members", "checks that the server is running")
         .step("From here:", format!("nc -vz -w 5 {} {}", quoted(host), quoted(port)), "tests TCP connectivity")
 }
 

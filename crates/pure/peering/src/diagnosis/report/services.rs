@@ -151,7 +151,7 @@ fn with_export_steps(
     let read = format!(
         "consul config read{flag} -kind exported-services -name {partition} > exports.json"
     );
-    report.step("To remove a wrong name:", read, "then delete it from that file").step(
+    report.step("To remove a wrong name:", read, "then delete the name from that file").step(
         "",
         format!("consul config write{flag} exports.json"),
         "",

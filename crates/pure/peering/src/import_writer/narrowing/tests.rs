@@ -200,7 +200,7 @@ fn writes_only_the_changed_instance() {
     let mut cluster = Cluster::new();
     let mut narrowing = Narrowing::new("default", "east");
     let first = cluster.message("web", web_instances(0));
-    assert_eq!(narrowing.narrowed(&first, &cluster.store), None, "the first is written whole");
+    assert_eq!(narrowing.narrowed(&first, &cluster.store), None, "the first update must be written in full");
     cluster.apply(first);
     let again = cluster.message("web", web_instances(0));
     assert_eq!(services(narrowing.narrowed(&again, &cluster.store)), Some(Vec::new()));
@@ -211,7 +211,7 @@ fn writes_only_the_changed_instance() {
     assert_eq!(*from, Some(("n00".into(), "".into())));
     assert_eq!(*until, Some(("n00\0".into(), "".into())));
     let change = cluster.message("web", web_instances(22));
-    assert_eq!(narrowing.narrowed(&change, &cluster.store), None, "all of it changed");
+    assert_eq!(narrowing.narrowed(&change, &cluster.store), None, "an update that changes every instance must be written in full");
 }
 
 #[test]
@@ -243,7 +243,8 @@ fn writes_in_full_once_a_quarter_is_replaced() {
         let full = cluster.message("web", web_instances(changed));
         let narrowed = narrowing.narrowed(&full, &cluster.store);
         let is_full = narrowed.is_none();
-        // Five of 22 is under a quarter and six is over, which triggers a full write.
+        // Five of 22 instances is less than a quarter; the sixth replacement exceeds it and
+        // triggers a full write.
         assert_eq!(is_full, changed % 6 == 0, "{changed}");
         cluster.apply(narrowed.unwrap_or(full));
     }

@@ -1,5 +1,5 @@
-//! Imports ACL objects. No token gains permissions over what it had in Consul; anything dropped or
-//! changed to ensure that is reported.
+//! Imports ACL objects. No token gains permissions that it did not have in Consul; anything dropped
+//! or changed to ensure that is reported.
 
 mod scoped_grants;
 #[cfg(test)]
@@ -53,12 +53,13 @@ fn normalize_variables(variables: Option<&mut Json>) {
 impl SnapshotImport<'_> {
     pub(super) fn policy(&mut self, record: &Value<'_>) -> Result<(), String> {
         let mut policy: Policy = row(fields_without_hash(record)?)?;
-        // Only the Enterprise edition stores a namespace, and it applies namespace blocks.
+        // Only Consul Enterprise stores a namespace. It honors namespace blocks as Proconsul does,
+        // so its policies need no rewriting.
         if record.text("Namespace").is_empty()
             && let Some(rewritten) = Rules::rewritten_from_consul(&policy.rules)
         {
             let (name, reason) = (&policy.name, rewritten.reason);
-            self.warn(&format!("the policy \"{name}\" was rewritten to grant what it did in Consul, and keeps its original rules as a comment: {reason}"));
+            self.warn(&format!("the policy \"{name}\" was rewritten to grant the same permissions as in Consul; its original rules are kept as a comment: {reason}"));
             policy.rules = rewritten.text.into();
         }
         if let Some(warning) = policy_warning(&policy) {
@@ -128,14 +129,15 @@ impl SnapshotImport<'_> {
         let accessor = record.text("AccessorID");
         if accessor.is_empty() {
             // Legacy tokens grant nothing, and could not be deleted without an accessor ID.
-            *self.skipped.entry("tokens from before 1.4 without an accessor").or_default() += 1;
+            *self.skipped.entry("legacy (pre-1.4) tokens without an accessor ID").or_default() += 1;
             return Ok(());
         }
         if ["Partition", "Namespace"]
             .iter()
             .any(|field| !["", DEFAULT].contains(&record.text(field)))
         {
-            // In the default namespace, their identities would refer to different services.
+            // Imported into the default namespace, the token's identities would refer to different
+            // services.
             *self.skipped.entry("tokens of other namespaces or partitions").or_default() += 1;
             return Ok(());
         }
@@ -157,7 +159,7 @@ impl SnapshotImport<'_> {
         let role_grants = roles.iter().filter_map(role).map(|role| &role.grants);
         if let Some(flattened) = scoped_grants::flattened(&grants, role_grants.collect()) {
             (grants, roles) = (flattened, Vec::new());
-            self.warn(&format!("the roles of the token {accessor} were replaced by their contents: an identity or template is repeated with other datacenters, which would grant more here than in Consul"));
+            self.warn(&format!("the roles of the token {accessor} were replaced by their contents: an identity or templated policy is repeated with different datacenters, which would grant more permissions than in Consul"));
         }
         let token = Token {
             name: record.text("Name").into(),
@@ -205,7 +207,7 @@ impl SnapshotImport<'_> {
         name: &str,
     ) -> bool {
         if let Err(error) = &result {
-            self.warn(&format!("left out: the {type_name} {name}: {error}"));
+            self.warn(&format!("skipped: the {type_name} {name}: {error}"));
         }
         result.is_ok()
     }

@@ -49,7 +49,7 @@ impl SnapshotImport<'_> {
             match row(json(root)) {
                 Ok(root) => parsed_roots.push(root),
                 Err(reason) => {
-                    self.warn(&format!("left out: the CA root {}: {reason}", root.text("ID")));
+                    self.warn(&format!("skipped: the CA root {}: {reason}", root.text("ID")));
                 }
             }
         }
@@ -65,8 +65,8 @@ impl SnapshotImport<'_> {
         let Some(key) = primary.first().map(|key| key.text("PrivateKey")) else {
             let provider = config.text("Provider");
             self.warn_new_ca(&match secondary.is_empty() {
-                true => format!("the key of the CA is not in the archive (provider \"{provider}\")"),
-                false => "the archive is of a secondary datacenter, and the key of its CA root is in the primary one".to_owned(),
+                true => format!("the archive does not contain the CA private key (provider \"{provider}\")"),
+                false => "the archive is from a secondary datacenter, and the private key of its CA root is in the primary datacenter".to_owned(),
             });
             return;
         };
@@ -95,6 +95,6 @@ impl SnapshotImport<'_> {
     }
 
     fn warn_new_ca(&mut self, reason: &str) {
-        self.warn(&format!("{reason}: this cluster has a new CA, and peers need new tokens"));
+        self.warn(&format!("{reason}: this cluster uses a new CA, and peers need new peering tokens"));
     }
 }

@@ -20,8 +20,8 @@ impl SnapshotImport<'_> {
     /// Imports a config entry. The record is a byte string of two values: the kind, and a request
     /// whose entry may itself be a nested byte string.
     pub(super) fn config_entry(&mut self, record: &Value<'_>) -> Result<(), String> {
-        let unreadable = |_| "it is damaged".to_owned();
-        let mut bytes = record.bytes().ok_or("it is damaged")?;
+        let unreadable = |_| "it is corrupt".to_owned();
+        let mut bytes = record.bytes().ok_or("it is corrupt")?;
         let kind = Value::read(&mut bytes).map_err(unreadable)?;
         let kind = kind.bytes().and_then(|kind| std::str::from_utf8(kind).ok()).unwrap_or_default();
         if DERIVED.contains(&kind) {
@@ -31,7 +31,7 @@ impl SnapshotImport<'_> {
         let entry = match request.get("Entry") {
             Some(&Value::Bytes(mut packed)) => Value::read(&mut packed).map_err(unreadable)?,
             Some(entry) => entry.clone(),
-            None => return Err("it is damaged".into()),
+            None => return Err("it is corrupt".into()),
         };
         if !self.accepts_text(kinds::CONFIG_ENTRY, &entry) {
             return Ok(());
@@ -44,14 +44,14 @@ impl SnapshotImport<'_> {
         if kind == "proxy-defaults"
             && let Some(fields) = fields.as_object_mut()
         {
-            // Duplicates the protocol in `Config`.
+            // This field duplicates the protocol in `Config`.
             fields.remove("Protocol");
         }
         let mut decoded = match ConfigEntry::decode(&fields) {
             Ok(decoded) => decoded,
             Err(error) => {
                 let name = entry.text("Name");
-                self.warn(&format!("left out: the config entry {kind}/{name}: {error}"));
+                self.warn(&format!("skipped: the config entry {kind}/{name}: {error}"));
                 return Ok(());
             }
         };
@@ -63,7 +63,7 @@ impl SnapshotImport<'_> {
         // Keep the entry even if it fails current validation.
         if let Err(error) = normalise(&mut decoded) {
             let name = decoded.name();
-            self.warn(&format!("the config entry {kind}/{name} breaks a rule: {error}"));
+            self.warn(&format!("the config entry {kind}/{name} is invalid: {error}"));
         }
         let key = config_key(&Tenancy::default(), kind, decoded.name());
         self.write_at(modify, |tx| tx.put_row(|store| &mut store.config, key.clone(), decoded));

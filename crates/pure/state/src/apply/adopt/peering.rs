@@ -17,7 +17,7 @@ use crate::{
 
 fn message<'b>(record: &Value<'b>) -> Result<Message<'b>, String> {
     let read = record.bytes().map(Message::read);
-    read.and_then(Result::ok).ok_or_else(|| "it is damaged".to_owned())
+    read.and_then(Result::ok).ok_or_else(|| "it is corrupt".to_owned())
 }
 
 fn owned(texts: &mut dyn Iterator<Item = &str>) -> Vec<Str> {
@@ -27,7 +27,7 @@ fn owned(texts: &mut dyn Iterator<Item = &str>) -> Vec<Str> {
 impl SnapshotImport<'_> {
     pub(super) fn peering(&mut self, record: &Value<'_>) -> Result<(), String> {
         let row = message(record)?;
-        let damaged = |_| "it is damaged".to_owned();
+        let damaged = |_| "it is corrupt".to_owned();
         let remote = row.message(17).map_err(damaged)?;
         let deleted = row.message(4).map_err(damaged)?;
         let (create, modify) = (row.number(11), row.number(12));
@@ -89,7 +89,7 @@ impl SnapshotImport<'_> {
 
     pub(super) fn secrets(&mut self, record: &Value<'_>) -> Result<(), String> {
         let row = message(record)?;
-        let damaged = |_| "it is damaged".to_owned();
+        let damaged = |_| "it is corrupt".to_owned();
         let (token, stream) = (row.message(2).map_err(damaged)?, row.message(3).map_err(damaged)?);
         let secret = |text: &str| (!text.is_empty()).then(|| Secret::new(text.to_owned()));
         let secrets = PeeringSecrets {

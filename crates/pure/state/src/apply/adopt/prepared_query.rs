@@ -16,7 +16,7 @@ impl SnapshotImport<'_> {
         if let Err(error) = query.validate() {
             // An unnamed query is protected only by its ID, so the ID is not shown.
             let name = sanitize_name(&query.name);
-            self.warn(&format!("the prepared query \"{name}\" is invalid here and may fail until it is updated: {error}"));
+            self.warn(&format!("the prepared query \"{name}\" is invalid in this release and may fail until it is updated: {error}"));
         }
         let key = query_key(&query.partition, &query.id);
         let (create, modify) = (query.create_index, query.modify_index);

@@ -27,7 +27,7 @@ fn imports_archives_of_several_consul_releases() {
         for row in store.all_peerings() {
             assert!(store.peering_secrets(&row.peering.id).is_some());
         }
-        let left_out = "left out, as this release has no place for them: ";
+        let left_out = "skipped records that this release does not support: ";
         assert!(
             restored.warnings.iter().all(|warning| warning.starts_with(left_out)),
             "{restored:?}"
@@ -35,7 +35,8 @@ fn imports_archives_of_several_consul_releases() {
     }
 }
 
-/// Tested only here, because a running server prunes such a root by date.
+/// The rotation time is tested only here, because a running server prunes a retired root based on
+/// the current date.
 #[test]
 fn imports_retired_root_with_rotation_time() {
     for packed in [ARCHIVES[0], ARCHIVES[2]] {
@@ -60,14 +61,14 @@ fn state(kind: u8, row: &[u8]) -> Vec<u8> {
     [b"\x81\xa9LastIndex\x01", &[kind][..], row].concat()
 }
 
-/// acl/A-42
+/// Covers acl/A-42.
 #[test]
 fn skips_token_without_accessor() {
     let token = serde_json::json!({"SecretID": "anonymous", "Type": "client"});
     let state = state(kinds::ACL_TOKEN, &rmp_serde::to_vec_named(&token).unwrap());
     let restored = adopt(1, &state).unwrap();
     assert!(restored.store.acl_token("anonymous", model::Timestamp(0)).is_none());
-    let text = ": 1 tokens from before 1.4 without an accessor";
+    let text = ": 1 legacy (pre-1.4) tokens without an accessor ID";
     assert!(
         restored.warnings.iter().any(|warning| warning.ends_with(text)),
         "{:?}",

@@ -56,11 +56,11 @@ impl SnapshotImport<'_> {
         };
         self.warn(&match has_valid_name {
             true => format!(
-                "changed: the {row}: bytes of {} that are not UTF-8 were replaced",
+                "changed: the {row}: invalid UTF-8 in {} was replaced",
                 percent_encoded(field)
             ),
             false => format!(
-                "left out: the {row}: its name (percent-encoded here) is not UTF-8; write it again under one that is"
+                "skipped: the {row}: its name (percent-encoded here) is not UTF-8; recreate it with a UTF-8 name"
             ),
         });
         has_valid_name

@@ -11,7 +11,7 @@ use crate::{apply::virtual_addresses, consul_snapshot::Value};
 
 impl SnapshotImport<'_> {
     pub(super) fn virtual_address(&mut self, record: &Value<'_>) -> Result<(), String> {
-        let service = record.get("Service").ok_or("it names no service")?;
+        let service = record.get("Service").ok_or("the service is missing")?;
         let name = service.get("ServiceName").map_or("", |name| name.text("Name"));
         // Consul stores the offset from the start of the range, in IPv6 form.
         let bytes = record.get("IP").and_then(Value::bytes).unwrap_or_default();

@@ -125,7 +125,7 @@ fn permissions_combine_policies_roles_and_identities_by_datacenter() {
     assert_eq!(effective_rules(&store, "a", "dc1").len(), 1);
 }
 
-/// acl/A-39
+/// Covers acl/A-39.
 #[test]
 fn accessor_and_secret_ids_are_distinct_and_jointly_unique() {
     let mut store = Store::default();
@@ -159,7 +159,7 @@ fn bootstrap_succeeds_once_or_with_reset_index() {
     assert_eq!(tokens(&store).len(), 2);
 }
 
-/// acl/A-34
+/// Covers acl/A-34.
 #[test]
 fn expired_tokens_are_removed_in_order() {
     let mut store = Store::default();
@@ -185,7 +185,7 @@ fn expired_tokens_are_removed_in_order() {
     put_token(&mut store, token("soon", &[])).unwrap();
 }
 
-/// acl/A-35
+/// Covers acl/A-35.
 #[test]
 fn expired_tokens_are_removed_in_batches() {
     let mut store = Store::default();
@@ -201,7 +201,7 @@ fn expired_tokens_are_removed_in_batches() {
     }
 }
 
-/// acl/A-36
+/// Covers acl/A-36.
 #[test]
 fn rejects_login_without_permissions() {
     let mut store = Store::default();
@@ -217,7 +217,7 @@ fn rejects_login_without_permissions() {
     assert_eq!(tokens(&store)[0].roles, [link("r", "r")]);
 }
 
-/// acl/A-40
+/// Covers acl/A-40.
 #[test]
 fn rejects_deleting_anonymous_or_own_token() {
     let mut store = Store::default();
@@ -236,7 +236,7 @@ fn rejects_deleting_anonymous_or_own_token() {
     assert_eq!(run(&mut store, delete("a", "sb")).unwrap_err(), "ACL not found");
 }
 
-/// acl/A-37
+/// Covers acl/A-37.
 #[test]
 fn deleting_auth_method_deletes_its_rules_and_tokens() {
     use model::acl::{AuthMethod, BindingRule};

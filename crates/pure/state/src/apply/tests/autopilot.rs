@@ -21,7 +21,7 @@ fn autopilot_config_put_is_check_and_set() {
     assert_eq!(put(&mut store, 3, Some(0)), Reply::Bool(true));
     let (quorum, create, modify) = stored(&store).unwrap();
     assert_eq!((quorum, create), (3, modify));
-    assert_eq!(put(&mut store, 5, Some(0)), Reply::Bool(false), "another leader comes too late");
+    assert_eq!(put(&mut store, 5, Some(0)), Reply::Bool(false), "CAS index 0 fails once a configuration exists");
     assert_eq!(put(&mut store, 5, Some(modify)), Reply::Bool(true));
     assert_eq!(put(&mut store, 7, Some(modify)), Reply::Bool(false));
     let (quorum, first, last) = stored(&store).unwrap();

@@ -119,7 +119,7 @@ fn oversized_stored_chain_loads_with_warning() {
     old.write_snapshot_to(&mut bytes).unwrap();
     let mut store = Store::read_snapshot(&bytes).unwrap();
     assert_eq!(store.config.entries("service-router"), old.config.entries("service-router"));
-    let [warning] = &crate::chain_warnings(&store)[..] else { panic!("not one warning") };
+    let [warning] = &crate::chain_warnings(&store)[..] else { panic!("expected exactly one warning") };
     assert!(warning.starts_with("the config entries of the service \"web\" are kept"), "{warning}");
     assert!(warning.contains("more than 10000 failover targets"), "{warning}");
     apply(&mut store, Command::RaiseApplyVersion { version: APPLY_VERSION });
@@ -127,7 +127,8 @@ fn oversized_stored_chain_loads_with_warning() {
     assert_eq!(crate::chain_warnings(&store), [""; 0]);
 }
 
-/// Writes `count` splitters whose chains have 9,000 nested splits each, and all lead to `shared`.
+/// Writes `count` splitters that all reference the service `shared`. Each of their chains has 9,000
+/// nested splits.
 fn lead_to_shared(store: &mut Store, count: usize) {
     let inner = (0..10).map(|at| json!({"Weight": 10, "Service": format!("v{at}")}));
     let shared =
@@ -152,10 +153,10 @@ fn rejects_write_affecting_too_many_large_chains() {
 
     let mut store = http_cluster(APPLY_VERSION);
     lead_to_shared(&mut store, 8);
-    let Reply::Rejected(error) = put(&mut store, &resolver) else { panic!("it was accepted") };
+    let Reply::Rejected(error) = put(&mut store, &resolver) else { panic!("the resolver was accepted") };
     assert!(error.to_string().contains("too many large discovery chains"), "{error}");
     assert!(store.config.entries("service-resolver").is_empty());
-    // Defaults that keep the protocol compile no chain.
+    // Defaults that leave the protocol unchanged do not cause any chain to be compiled.
     for defaults in [
         json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http", "a": 1}}),
         json!({"Kind": "service-defaults", "Name": "shared", "Protocol": "http"}),

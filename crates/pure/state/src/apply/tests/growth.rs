@@ -116,7 +116,7 @@ fn only_the_first_and_the_last_instance_change_what_is_exported() {
         let Command::Register(mut registration) =
             register("n1", "web-sidecar-proxy", id, "passing")
         else {
-            panic!("another command")
+            panic!("not a registration")
         };
         let service = registration.service.as_mut().unwrap();
         service.kind = "connect-proxy".into();
@@ -308,7 +308,8 @@ fn intention_query_skips_other_services() {
     assert_eq!(visited(3), visited(60));
 }
 
-/// Log replay must reproduce the original state.
+/// The old behavior must be kept for older versions, because log replay must reproduce the original
+/// state.
 #[test]
 fn single_tombstone_for_recursive_delete_requires_version_4() {
     let tombstones = |version: u32| {

@@ -18,7 +18,7 @@ fn current() -> Store {
     store
 }
 
-/// A node with an instance of `db` and one passing check.
+/// Builds a registration of a node with an instance of `db` and one passing check.
 fn with_check(name: &str, id: &str, check_id: &str, service_id: &str) -> Command {
     let Command::Register(mut registration) = register(name, "db", "db", "passing") else {
         panic!("not a registration")
@@ -125,7 +125,7 @@ fn a_node_is_found_by_its_id_or_a_unique_prefix() {
     assert_eq!((found(&store, "a"), found(&store, "ab3")), (None, None));
     apply(&mut store, with_id("ab12", OTHER_ID));
     assert_eq!(found(&store, "ab"), None, "ambiguous");
-    assert_eq!(found(&store, "ab12").as_deref(), Some("ab12"), "a name wins");
+    assert_eq!(found(&store, "ab12").as_deref(), Some("ab12"), "an exact name takes precedence over an ID prefix");
 
     store.nodes_by_id = Table::new(TableId::NodesById);
     let loaded = Store::read_snapshot(&store.write_snapshot().unwrap()).unwrap();

@@ -70,7 +70,7 @@ fn lock_is_exclusive_and_lock_index_counts_holders() {
     );
     assert_eq!(holder(&store, "a"), held_by(ID, 1));
     apply(&mut store, kv_put("a", "written by another client"));
-    assert_eq!(holder(&store, "a"), held_by(ID, 1), "a plain write takes no lock away");
+    assert_eq!(holder(&store, "a"), held_by(ID, 1), "a plain write keeps the lock");
     assert_eq!(release(&mut store, "a", OTHER), Reply::Bool(false));
     assert_eq!(release(&mut store, "a", ID), Reply::Bool(true));
     assert_eq!(acquire(&mut store, "a", OTHER), Reply::Bool(true));
@@ -112,7 +112,7 @@ fn keys_are_released_or_deleted_with_their_session() {
         assert_eq!(holder(&store, "b"), held_by(OTHER, 1));
         let query = query::KvGet { tenancy: Tenancy::default(), key: "a".into() };
         assert!(store.query_tracked(&query).1 > index, "a blocking query on the key must wake");
-        assert_eq!(destroy(&mut store, ID).touched, [], "it is gone already");
+        assert_eq!(destroy(&mut store, ID).touched, [], "the session is already destroyed");
     }
 }
 
@@ -137,7 +137,7 @@ fn session_is_invalidated_atomically_with_its_dependency() {
         let mut store = store_with(with_check.clone());
         acquire(&mut store, "a", ID);
         apply(&mut store, register("n", "web", "web-1", "warning"));
-        assert!(is_alive(&store, ID), "a warning is no failure");
+        assert!(is_alive(&store, ID), "a warning status does not invalidate the session");
         apply(&mut store, cause.clone());
         assert_eq!(
             (is_alive(&store, ID), holder(&store, "a")),
@@ -223,7 +223,7 @@ fn session_destroy_raises_only_affected_indexes() {
         }
     }
     assert_eq!(indexes(&store), before);
-    assert_eq!(store.sessions_by_node.tombstones.len(), 1, "one for the node");
+    assert_eq!(store.sessions_by_node.tombstones.len(), 1, "one tombstone for the node");
 }
 
 #[test]

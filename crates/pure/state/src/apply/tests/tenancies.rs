@@ -71,7 +71,7 @@ fn value(store: &Store, tenancy: &Tenancy) -> Option<Vec<u8>> {
     keys.map(|key| key.value.clone())
 }
 
-/// A store with the partition `team` and, there and in `default`, the namespace `dev`.
+/// Builds a store with the partition `team`, and the namespace `dev` in both `team` and `default`.
 fn store_with_tenancies() -> Store {
     let mut store = Store::default();
     for command in
@@ -189,7 +189,7 @@ fn partition_deletion_waits_for_its_peerings() {
     apply(&mut store, Command::PartitionDelete { name: "team".into() });
     let cleanup = || Command::TenancyCleanup { partition: "team".into(), namespace: None };
     while apply(&mut store, cleanup()).reply == Reply::Bool(true) {}
-    assert!(store.has_partition("team"), "a peering is still there");
+    assert!(store.has_partition("team"), "the partition still has a peering");
     assert_eq!(
         store.peering_with_id("id-1").unwrap().peering.state,
         PeeringState::Deleting,

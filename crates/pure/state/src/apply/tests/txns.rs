@@ -54,7 +54,7 @@ fn operations_observe_earlier_operations() {
     let results = results.unwrap();
     // Write results omit the value.
     assert_eq!(summarize(&results), ["a/1=", "a/2=", "a/1=one", "a/2=two", "a/1="]);
-    let TxnResult::Kv(entry) = &results[0] else { panic!("no key") };
+    let TxnResult::Kv(entry) = &results[0] else { panic!("expected a KV result") };
     assert_eq!((entry.create_index, entry.modify_index), (store.index(), store.index()));
 }
 
@@ -153,10 +153,10 @@ fn result_size_is_bounded() {
         apply(&mut store, kv_put(&format!("all/{part}"), &"x".repeat(3 << 20)));
     }
     let read = |tree: &str, count| vec![key(KvVerb::GetTree, tree, "", 0); count];
-    assert_eq!(store.read_txn(&read("all/", 1)).unwrap().len(), 8, "as in a request of its own");
+    assert_eq!(store.read_txn(&read("all/", 1)).unwrap().len(), 8, "one operation may read as much as a standalone request");
     assert_eq!(store.read_txn(&read("all/1", 6)).unwrap().len(), 6);
     let rejected = errors(txn(&mut store, read("all/1", 128)));
-    let text = "6: the transaction would yield more than 16 MiB beside its largest operation; read \
-                large trees of keys one by one";
+    let text = "6: the transaction results exceed 16 MiB, not counting the largest operation; read \
+         large key trees in separate requests";
     assert_eq!(rejected, [text]);
 }

@@ -154,7 +154,7 @@ fn raising_apply_version_allocates_missing_addresses() {
         row.tagged_addresses.insert("consul-virtual:db".into(), address);
     }
     apply(&mut store, gateway);
-    assert_eq!(tagged(&store, "out").len(), 1, "what was stored stays as it was");
+    assert_eq!(tagged(&store, "out").len(), 1, "stored tagged addresses are unchanged");
     apply(&mut store, proxy("n1", "web"));
     apply(&mut store, entry(&json!({"Kind": "service-resolver", "Name": "db"})));
     assert_eq!((number(&store, "web"), tagged(&store, "web-proxy")), (None, Vec::new()));

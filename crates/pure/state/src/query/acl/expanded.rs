@@ -41,8 +41,8 @@ pub(super) fn expanded_token(
     Some(ExpandedToken { token, policies, roles })
 }
 
-/// The default policies and roles of a namespace. Links are resolved in that namespace first,
-/// then in the default namespace.
+/// Returns the default policies and roles of a namespace. Links are resolved in that namespace
+/// first, then in the default namespace.
 fn namespace_defaults(
     reader: &Reader<'_>,
     tenancy: &Tenancy,
@@ -66,7 +66,8 @@ fn namespace_defaults(
     (policies.iter().filter_map(policy).collect(), roles.iter().filter_map(role).collect())
 }
 
-/// Service and node identities, as templated policies, followed by the explicit ones.
+/// Returns the service and node identities as templated policies, followed by the explicit
+/// templated policies.
 fn templates(grants: &Grants) -> impl Iterator<Item = TemplatedPolicy> {
     let services = grants.service_identities.iter().map(|identity| identity.template());
     let nodes = grants.node_identities.iter().map(|identity| identity.template());

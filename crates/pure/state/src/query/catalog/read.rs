@@ -65,7 +65,7 @@ impl Reader<'_> {
         Some((row, services.collect()))
     }
 
-    /// A name wins over an ID, and a prefix that several IDs share finds nothing.
+    /// Looks up a node by name, then by ID prefix. A prefix that several IDs share matches nothing.
     pub(in crate::query) fn node_by_name_or_id(
         &self,
         scope: &Scope,
@@ -82,7 +82,7 @@ impl Reader<'_> {
         self.node_with_services(scope, namespace, &found.node)
     }
 
-    /// One instance with its node, not filtered by ACLs. Depends on these two rows only.
+    /// Returns one instance with its node, not filtered by ACLs. Depends on these two rows only.
     pub fn node_with_service(
         &self,
         scope: &Scope,
@@ -95,8 +95,8 @@ impl Reader<'_> {
         Some((self.get(&self.store.nodes, &node_key(scope, node))?.clone(), service))
     }
 
-    /// All instances of a scope, ordered by node name, namespace and service ID. Depends on entire
-    /// ranges rather than on single rows.
+    /// Returns all instances of a scope, ordered by node name, namespace and service ID. Depends on
+    /// entire ranges rather than on single rows.
     pub(crate) fn all_instances(&self, scope: &Scope, namespace: &str) -> Vec<CheckServiceNode> {
         let prefix = scope_prefix(scope);
         let nodes = self.range(&self.store.nodes, &prefix);
@@ -123,7 +123,7 @@ impl Reader<'_> {
         instances
     }
 
-    /// Instances ordered by node name and service ID.
+    /// Returns the matching instances, ordered by node name and service ID.
     pub(crate) fn service_instances(&self, query: &ServiceQuery) -> Vec<CheckServiceNode> {
         let ServiceQuery { scope, namespace, name, connect, tags } = query;
         let table = if *connect {
@@ -145,8 +145,8 @@ impl Reader<'_> {
             .collect()
     }
 
-    /// Instances of a kind such as `mesh-gateway`, ordered by service name, node name and service
-    /// ID.
+    /// Returns the instances of a kind such as `mesh-gateway`, ordered by namespace, service name,
+    /// node name and service ID.
     pub(crate) fn instances_of_kind(&self, scope: &Scope, kind: &str) -> Vec<CheckServiceNode> {
         self.range(&self.store.services_by_kind, &kind_prefix(scope, kind))
             .into_iter()
@@ -229,7 +229,7 @@ fn instance(reader: &Reader<'_>, scope: &Scope, key: &Key) -> Option<CheckServic
     Some(CheckServiceNode { node, service, checks: sort_checks(checks) })
 }
 
-/// The checks of an instance, or the node's own checks if `service_id` is empty.
+/// Returns the checks of an instance, or the node-level checks if `service_id` is empty.
 fn instance_checks(
     reader: &Reader<'_>,
     scope: &Scope,
@@ -271,7 +271,7 @@ impl<'r> ChecksOfNode<'r> {
     }
 }
 
-/// Node checks have no namespace and appear in all of them.
+/// Returns `true` if the check is in `namespace`. Node-level checks appear in all namespaces.
 fn is_in_namespace(check: &HealthCheck, namespace: &str) -> bool {
     check.service_id.is_empty() || namespace_matches(namespace, &check.namespace)
 }
@@ -290,7 +290,7 @@ fn sort_checks(mut checks: Vec<Arc<HealthCheck>>) -> Vec<Arc<HealthCheck>> {
     checks
 }
 
-/// The node key within an instance key.
+/// Extracts the node key from an instance key.
 fn node_key_from_instance(instance: &Key) -> Option<Key> {
     instance.pick::<5>(&[0, 1, 2])
 }

@@ -20,7 +20,7 @@ fn authorizer(rules: &str) -> Authorizer {
     Authorizer::new(Rules::parse(rules).unwrap(), DefaultPolicy::Deny)
 }
 
-/// The result for a token with these rules, and whether it was filtered.
+/// Returns the result for a token with these rules, and `true` if it was filtered.
 fn run<Q: StoreQuery>(store: &Store, rules: &str, query: &Q) -> (Q::Rows, bool) {
     let authorizer = authorizer(rules);
     let reader = Reader::with_authorizer(store, &authorizer);
@@ -29,7 +29,8 @@ fn run<Q: StoreQuery>(store: &Store, rules: &str, query: &Q) -> (Q::Rows, bool) 
 
 const DEFAULT_SCOPE: fn() -> Scope = || Scope::local("default");
 
-/// Two nodes with two services each, four keys, an intention and an export.
+/// Builds a store with two local nodes and their services, an imported service, four keys and a
+/// `service-intentions` entry.
 fn store() -> Store {
     let register = |node: &str, id: &str, service: &str, peer: &str| {
         json!({"Register": {
@@ -212,7 +213,7 @@ fn acl_objects_require_read_and_secrets_require_write() {
     assert_eq!(run_checked(&both), [json!(["default", "hunter2"]), json!(["team", REDACTED])]);
 }
 
-/// acl/A-27
+/// Covers acl/A-27.
 #[test]
 fn token_secret_is_redacted_without_acl_write() {
     use model::{

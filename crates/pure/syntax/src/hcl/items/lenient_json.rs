@@ -12,12 +12,12 @@ use crate::{
 pub(super) fn parse(text: &str) -> Result<Document, HclError> {
     let cursor = Cursor::new(text);
     let mut parser = Parser { position: cursor.position(), cursor, document: Document::default() };
-    // The caller has seen the opening brace.
+    // Skip the opening brace, which the caller has already checked for.
     parser.next()?;
     let items = flattened(parser.object(1)?);
     parser.skip_whitespace();
     if parser.cursor.peek().is_some() {
-        parser.note_skipped("the outermost object has ended, and the rest is ignored");
+        parser.note_skipped("text after the end of the outermost object is ignored");
     }
     Ok(Document { items, ..parser.document })
 }
@@ -50,7 +50,7 @@ impl Parser<'_> {
             match self.next()? {
                 Token::Punctuation(',') => continue,
                 Token::Punctuation('}') => {}
-                _ => self.note_skipped("a comma or '}' is missing, so the object ends here"),
+                _ => self.note_skipped("missing comma or '}'; the object is treated as ending here"),
             }
             break;
         }
@@ -59,7 +59,7 @@ impl Parser<'_> {
 
     /// Parses one member. Returns `None` if the object ends first.
     fn member(&mut self, depth: usize) -> Result<Option<Item>, HclError> {
-        const NO_VALUE: &str = "the object ends early, and an incomplete member is ignored";
+        const NO_VALUE: &str = "unexpected end of object; the incomplete member is ignored";
         let mut keys = Vec::new();
         let mut position = self.position;
         loop {
@@ -180,13 +180,13 @@ impl Parser<'_> {
             }
         }
         String::from_utf8(bytes)
-            .map_err(|_| self.position.error("escapes in this string make no valid UTF-8"))
+            .map_err(|_| self.position.error("the escapes in this string do not form valid UTF-8"))
     }
 
     /// Decodes the escape after a backslash. `\/` and surrogate pairs are valid in JSON but not in
     /// Go.
     fn unescape(&mut self, position: Position, bytes: &mut Vec<u8>) -> Result<(), HclError> {
-        const NOT_GO: &str = "write the character instead of its escape";
+        const NOT_GO: &str = "use the literal character instead of this escape";
         if self.cursor.eat('/') {
             self.document.note_extension(position, NOT_GO);
             bytes.push(b'/');

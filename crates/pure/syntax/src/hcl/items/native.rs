@@ -90,7 +90,7 @@ impl Parser<'_> {
             Kind::Heredoc(value) => self.heredoc(text, position).map(|()| Node::Text(value)),
             Kind::Integer(_) => Ok(Node::Text(text.to_owned())),
             Kind::Float(_) if text.starts_with('.') && text.contains(['e', 'E']) => {
-                self.document.note_defect(position, "illegal number: write a 0 before the point");
+                self.document.note_defect(position, "illegal number: add a 0 before the decimal point");
                 Ok(Node::Other)
             }
             Kind::Bool(_) | Kind::Float(_) => Ok(Node::Other),
@@ -108,10 +108,10 @@ impl Parser<'_> {
     fn heredoc(&mut self, text: &str, position: Position) -> Result<(), HclError> {
         let name = text.strip_prefix("<<-").and_then(|rest| rest.split('\n').next());
         if name.is_some() && name == text.rsplit('\n').next() {
-            return Err(position.error("heredoc not terminated: indent its end, or begin with <<"));
+            return Err(position.error("heredoc not terminated: indent the closing marker, or use << instead of <<-"));
         }
         if text.as_bytes().as_ptr_range().end == self.text.as_bytes().as_ptr_range().end {
-            self.document.note_defect(position, "heredoc not terminated: end its last line");
+            self.document.note_defect(position, "heredoc not terminated: add a newline after the closing marker");
         }
         Ok(())
     }

@@ -39,7 +39,7 @@ struct Row {
     id: String,
     name: String,
     to: String,
-    /// `None` if the object is read-only in the UI.
+    /// Action menu; `None` if the object is read-only in the UI.
     menu: Option<Menu>,
     /// The cells after the name column.
     cells: Vec<String>,

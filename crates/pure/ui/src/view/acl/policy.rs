@@ -26,7 +26,7 @@ const EXAMPLE: &str = "key_prefix \"app/\" {\n  policy = \"read\"\n}\n";
 pub(super) struct View<'a> {
     context: &'a RenderContext<'a>,
     icons: &'static str,
-    /// `None` when creating a policy.
+    /// The policy being edited; `None` when creating one.
     policy: Option<&'a Policy>,
     title: &'a str,
     back: String,

@@ -24,7 +24,7 @@ use crate::{
 pub(super) struct View<'a> {
     context: &'a RenderContext<'a>,
     icons: &'static str,
-    /// `None` when creating a role.
+    /// The role being edited; `None` when creating one.
     role: Option<&'a Role>,
     title: &'a str,
     back: String,

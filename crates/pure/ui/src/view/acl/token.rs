@@ -23,12 +23,12 @@ use crate::{
 pub(super) struct View<'a> {
     context: &'a RenderContext<'a>,
     icons: &'static str,
-    /// `None` when creating a token.
+    /// The token being edited; `None` when creating one.
     token: Option<&'a TokenRow>,
     title: &'a str,
     back: String,
     may_write: bool,
-    /// API path from which the script fetches the secret.
+    /// API path from which the client-side script fetches the token's secret.
     secret: String,
     clone: Option<Button>,
     delete: Option<Button>,

@@ -185,7 +185,7 @@ async fn timeout_is_critical() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let outcome = probe(format!("http://{address}/")).run(Duration::from_millis(20)).await;
-    let expected = format!("Get \"http://{address}/\": no answer within 20ms");
+    let expected = format!("Get \"http://{address}/\": timed out after 20ms");
     assert_eq!(outcome, Outcome::critical(expected));
 }
 
@@ -279,7 +279,7 @@ async fn spaces_and_quotes_in_urls_and_redirects_are_escaped() {
 #[tokio::test]
 async fn url_without_scheme_gets_hint() {
     let expected =
-        "Get \"127.0.0.1:9/health\": the URL has no scheme: write http://127.0.0.1:9/health";
+        "Get \"127.0.0.1:9/health\": the URL has no scheme; use http://127.0.0.1:9/health";
     assert_eq!(run(&probe("127.0.0.1:9/health".to_owned())).await, Outcome::critical(expected));
 }
 

@@ -71,7 +71,7 @@ fn run(desired: &DesiredState, rows: &CatalogRows) -> Vec<String> {
 fn consul_definition_adds_only_tags_and_checks() {
     let desired = desired(&[json!({"Name": "consul", "Tags": ["a"], "Check": {"TTL": "1s"}})]);
     let none = CatalogRows { services: Vec::new(), checks: Vec::new(), ..matching_rows(&desired) };
-    assert_eq!(run(&desired, &none), [""; 0], "the server comes first");
+    assert_eq!(run(&desired, &none), [""; 0], "must wait for the server to register its own instance");
     let server_row =
         NodeService { port: 8300, ..NodeService::new("consul".into(), "consul".into()) };
     let rows = CatalogRows { services: vec![Arc::new(server_row.clone())], ..none };
@@ -333,18 +333,18 @@ fn leaving_partition_removes_only_own_rows() {
     let leave = |partition: &str, rows: &CatalogRows| -> Vec<String> {
         leave_partition_commands(&node(), partition, rows).iter().map(describe).collect()
     };
-    assert_eq!(leave("ops", &rows), ["-/"], "the whole node");
+    assert_eq!(leave("ops", &rows), ["-/"], "must deregister the whole node");
     let consul = NodeService::new("consul".into(), "consul".into());
     rows.services.push(Arc::new(consul));
     rows.checks.push(Arc::new(HealthCheck::new("n".into(), SERF_HEALTH.into())));
-    assert_eq!(leave("default", &rows), ["-web/"], "the server stays");
+    assert_eq!(leave("default", &rows), ["-web/"], "must keep the server's own rows");
     for command in leave_partition_commands(&node(), "ops", &rows) {
         let Command::Deregister(deregistration) = command else { panic!("{command:?}") };
         assert_eq!((&*deregistration.scope.partition, &*deregistration.node), ("ops", "n"));
     }
     rows.node = Some(Arc::new(Node { id: "another".into(), ..node() }));
     for partition in ["ops", "default"] {
-        assert!(leave(partition, &rows).is_empty(), "another node has the name");
+        assert!(leave(partition, &rows).is_empty(), "must not deregister another node with the same name");
     }
     assert!(leave("ops", &CatalogRows::default()).is_empty());
 }

@@ -108,11 +108,11 @@ fn version_increases_only_when_sync_is_needed() {
         std::mem::replace(&mut version, fixture.state.version()) < fixture.state.version()
     };
     fixture.set("service:web", CheckStatus::Passing, "", 1);
-    assert!(version_increased(&fixture), "another status");
+    assert!(version_increased(&fixture), "a status change must be synced");
     fixture.set("service:web", CheckStatus::Passing, "", 2);
-    assert!(!version_increased(&fixture), "nothing new");
+    assert!(!version_increased(&fixture), "an identical result must not be synced");
     fixture.set("service:web", CheckStatus::Passing, "chatty", 3);
-    assert!(!version_increased(&fixture), "output alone waits");
+    assert!(!version_increased(&fixture), "an output-only change must be deferred");
     assert_eq!(fixture.status_and_output("service:web").1, "chatty");
     fixture.state.tick(at(fixture.start, 3 + 299));
     // The TTL check has expired in between, so this is a new status.
@@ -138,7 +138,7 @@ fn defers_output_only_changes() {
     assert!(!deferred(&fixture) && fixture.state.version() > version);
     fixture.set("c", CheckStatus::Passing, "three", 400);
     fixture.set("c", CheckStatus::Critical, "four", 401);
-    assert!(!deferred(&fixture), "a new status takes the output along");
+    assert!(!deferred(&fixture), "a status change must also sync the deferred output");
 }
 
 #[test]
@@ -150,7 +150,7 @@ fn syncs_first_failure_output_immediately() {
     let synced_version = fixture.state.version();
     assert!(synced_version > version);
     fixture.set("c", CheckStatus::Critical, "no route", 2);
-    assert_eq!(fixture.state.version(), synced_version, "another reason can wait");
+    assert_eq!(fixture.state.version(), synced_version, "later output changes must be deferred");
 }
 
 #[test]
@@ -177,7 +177,7 @@ fn ttl_check_expires_and_recovers() {
         Outcome::passing("again"),
         at(fixture.start, 60),
     );
-    assert!(fixture.state.take_deadlines_moved(), "the timer must learn of the new deadline");
+    assert!(fixture.state.take_deadlines_moved(), "the timer must be notified of the new deadline");
     assert_eq!(fixture.status_and_output("service:web"), ("passing", "again"));
 }
 
@@ -216,7 +216,7 @@ fn aliases_reflect_node_checks_and_missing_services() {
     fixture.register(json!({"Name": "web"}));
     assert_eq!(fixture.status_and_output("alias"), ("passing", "No checks found."));
     fixture.check(json!({"Name": "mem", "TTL": "10s"}));
-    assert_eq!(fixture.status_and_output("alias").0, "critical", "the node's checks count");
+    assert_eq!(fixture.status_and_output("alias").0, "critical", "node-level checks must affect the alias");
     fixture.state.remove_check(&ScopedId::in_default_namespace("mem"), at(fixture.start, 1));
     assert_eq!(fixture.status_and_output("alias").0, "passing");
     fixture.state.remove_service(&ScopedId::in_default_namespace("web"), at(fixture.start, 1));
@@ -265,7 +265,7 @@ fn overdue_only_after_sustained_critical_results() {
     let overdue = |fixture: &Fixture, seconds| {
         fixture.state.overdue(at(fixture.start, seconds).now).into_keys().collect::<Vec<_>>()
     };
-    assert!(overdue(&fixture, 1_000).is_empty(), "critical, but no result yet");
+    assert!(overdue(&fixture, 1_000).is_empty(), "the initial critical status must not count");
     fixture.set("service:web", CheckStatus::Critical, "", 1_000);
     fixture.set("service:web", CheckStatus::Critical, "other", 1_050);
     assert!(overdue(&fixture, 1_090).is_empty());

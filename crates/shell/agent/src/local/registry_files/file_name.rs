@@ -10,7 +10,7 @@ const MAX_ID: usize = 180;
 /// Maximum length of an encoded ID that follows a namespace, in bytes.
 const MAX_ID_IN_NAMESPACE: usize = 100;
 const MAX_NAMESPACE: usize = 64;
-/// Includes `.` and `~`, which separate the parts of a file name.
+/// Characters to percent-encode. Includes `.` and `~`, which separate the parts of a file name.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_');
 
 /// Returns a file name that is unique to `id` and never a path. Characters other than letters,

@@ -101,7 +101,7 @@ fn read_all<T>(
             paths.push(entry.path());
         }
     }
-    // Sorted, because a directory lists its files in any order.
+    // Sort for a deterministic order, which directory listings do not guarantee.
     paths.sort();
     let mut read = Vec::new();
     for path in paths {

@@ -1,4 +1,4 @@
-//! The files of the registry, in real directories.
+//! Tests of registry persistence, using temporary directories.
 
 use std::os::unix::fs::PermissionsExt;
 
@@ -125,7 +125,7 @@ fn failed_commit_changes_nothing() {
     let error = store.commit(&[Change::PutCheck(check("c")), Change::PutService(service("web"))]);
     let text = error.unwrap_err().to_string();
     assert!(text.starts_with("cannot write ") && text.contains("web.json.tmp"), "{text}");
-    assert_eq!(fs::read_dir(&store.checks).unwrap().count(), 1, "only the state directory");
+    assert_eq!(fs::read_dir(&store.checks).unwrap().count(), 1, "only the state directory must remain");
 }
 
 #[test]

@@ -127,7 +127,7 @@ async fn retries_after_failures() {
     catalog.failures.store(7, Ordering::SeqCst);
     let fixture = Fixture::start(catalog);
     fixture.register(web()).await;
-    assert!(!fixture.flush(1).await, "not while every command fails");
+    assert!(!fixture.flush(1).await, "flush must time out while commands fail");
     assert!(fixture.flush(60).await);
     assert_eq!(fixture.catalog.services(), ["web"]);
     fixture.shutdown().await;
@@ -242,7 +242,7 @@ async fn node_name_conflict_blocks_sync() {
     let fixture = Fixture::start(catalog);
     fixture.register(web()).await;
     assert!(!fixture.flush(30).await);
-    assert_eq!(fixture.catalog.services(), [""; 0], "nothing is written into another's node");
+    assert_eq!(fixture.catalog.services(), [""; 0], "must not write to the conflicting node");
     fixture.shutdown().await;
 }
 
@@ -258,8 +258,8 @@ async fn converges_despite_stale_catalog_at_startup() {
     let catalog = Arc::clone(&first.catalog);
     first.shutdown().await;
     let catalog = Arc::into_inner(catalog).unwrap();
-    // The agent restarts with its check critical. The stale catalog agrees, but the current one has
-    // it passing.
+    // The agent restarts with its check critical. The stale catalog rows also show it as critical,
+    // but the current rows show it as passing.
     *catalog.stale_rows.lock().unwrap() = Some(stale_rows);
     let local = Local::open(settings()).unwrap();
     let options = RegisterOptions { source: Source::Api, replace_existing_checks: false };
@@ -314,7 +314,7 @@ async fn syncs_once_partition_is_created() {
     let fixture = start_in_missing_partition();
     fixture.register(web()).await;
     assert!(!fixture.flush(60).await);
-    assert_eq!(fixture.catalog.applied.load(Ordering::SeqCst), 1, "the log is spared");
+    assert_eq!(fixture.catalog.applied.load(Ordering::SeqCst), 1, "must not retry through the Raft log");
     fixture.catalog.write(create_partition());
     assert!(fixture.flush(5).await);
     assert_eq!(fixture.catalog.services(), ["web"]);

@@ -1,4 +1,4 @@
-//! `"Meta": {}` and `"Tags": []` across a restart.
+//! Tests that `"Meta": {}` and `"Tags": []` are preserved across a restart.
 
 use super::*;
 use crate::local::diff::{CatalogRows, diff};

@@ -1,4 +1,5 @@
-//! Reserved IDs in files of an earlier release, and ports that sidecars must not get.
+//! Tests of reserved IDs persisted by earlier releases, and of sidecar port assignment around named
+//! ports.
 
 use super::*;
 use crate::local::{

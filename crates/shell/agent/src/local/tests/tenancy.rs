@@ -1,4 +1,4 @@
-//! Equal ids in several namespaces, and an agent outside of the default partition.
+//! Tests of identical IDs in several namespaces, and of agents in a non-default partition.
 
 use model::tenancy::ALL_NAMESPACES;
 
@@ -28,7 +28,7 @@ async fn same_id_coexists_in_two_namespaces() {
     assert_eq!(keys(&local.services("team")), all[2..]);
     assert_eq!(keys(&local.services("other")), [""; 0]);
     let ports: Vec<u16> = local.services(ALL_NAMESPACES).values().map(|s| s.port).collect();
-    assert_eq!(ports, [80, 21000, 80, 21001], "ports belong to the machine");
+    assert_eq!(ports, [80, 21000, 80, 21001], "sidecar ports must be unique across namespaces");
 
     local.update_ttl("team", "service:web", CheckStatus::Passing, "well").await.unwrap();
     let health = |namespace| local.status_by_id(namespace, "web").unwrap().aggregated_status;
@@ -155,7 +155,7 @@ async fn rejects_definitions_for_other_partitions() {
     register(&local, in_body("ops")).await.unwrap();
     let error = register(&local, in_body("default")).await.unwrap_err().to_string();
     assert!(
-        error.starts_with("partition \"default\" is not this agent's, which is \"ops\""),
+        error.starts_with("partition \"default\" does not match the agent's partition \"ops\""),
         "{error}"
     );
     let sidecar = json!({"Name": "a", "Connect": {"SidecarService": {"Partition": "x"}}});

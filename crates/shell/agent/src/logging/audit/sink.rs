@@ -84,7 +84,8 @@ impl SinkWriter {
         if self.dropped == 0 {
             tracing::error!(
                 sink = self.name, %error,
-                "failed to write the audit log; dropping lines while requests are still served"
+                "failed to write the audit log; dropping audit lines and continuing to serve \
+                 requests"
             );
         }
         let written = &lines.as_bytes()[..written];

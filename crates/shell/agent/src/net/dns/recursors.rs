@@ -23,7 +23,7 @@ use super::{QueryOrigin, Shared, framing::framed};
 
 /// Timeout used when `recursor_timeout` is 0.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(2);
-/// Size of the largest datagram, in bytes.
+/// Maximum size of a UDP datagram, in bytes.
 const MAX_PACKET: usize = 65_535;
 
 /// Returns SERVFAIL for use when the recursion limit is reached, so that the client tries another
@@ -122,7 +122,7 @@ async fn query_recursor(
     };
     let error = match timeout(recursor_timeout, exchange).await {
         Ok(Ok(Some(reply))) => return Some(reply),
-        Ok(Ok(None)) => io::Error::other("the recursor could not answer"),
+        Ok(Ok(None)) => io::Error::other("the recursor returned an error"),
         Ok(Err(error)) => error,
         Err(elapsed) => elapsed.into(),
     };

@@ -31,7 +31,8 @@ impl DnsSockets {
     /// Binds UDP and TCP on each address.
     ///
     /// # Errors
-    /// The first address that cannot be bound; its text names transport and address.
+    /// Fails on the first address that cannot be bound. The message names the transport and the
+    /// address.
     pub(crate) fn bind(addresses: &[SocketAddr]) -> io::Result<Self> {
         let mut sockets = Self { udp: Vec::new(), tcp: Vec::new() };
         for address in addresses {

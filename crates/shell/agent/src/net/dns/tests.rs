@@ -166,7 +166,7 @@ fn rcode(reply: &[u8]) -> u8 {
 }
 
 fn addresses(reply: &[u8]) -> Vec<String> {
-    assert_eq!(reply[..2], [0x42, 0x42], "the client's id");
+    assert_eq!(reply[..2], [0x42, 0x42], "the reply must carry the query's ID");
     let records = recurse::records(reply);
     let value = |data: &Data| match data {
         Data::Address(ip) => ip.to_string(),
@@ -195,7 +195,7 @@ async fn recursor(rcode: u8) -> SocketAddr {
         let mut buffer = [0; 512];
         loop {
             let (length, client) = socket.recv_from(&mut buffer).await.unwrap();
-            // Before the real answer, a forged one with a guessed id.
+            // Send a forged response with the wrong ID before the real one.
             let mut forged = answer(&buffer[..length], 0);
             forged[0] ^= 1;
             socket.send_to(&forged, client).await.unwrap();
@@ -220,7 +220,7 @@ async fn answers_by_udp_and_by_tcp() {
     let malformed = udp(running.address, &packet[..20]).await;
     assert_eq!((rcode(&malformed), malformed.len()), (1, 12));
 
-    // Two questions at once on one connection, answered in turn.
+    // Two pipelined queries on one connection are answered in order.
     let mut stream = TcpStream::connect(running.address).await.unwrap();
     let absent = question("absent.service.consul", RecordType::A);
     let both = [framing::framed(&packet).unwrap(), framing::framed(&absent).unwrap()].concat();
@@ -295,8 +295,7 @@ async fn bind_error_names_transport_and_address() {
     let error = DnsSockets::bind(&[running.address]).unwrap_err();
     assert_eq!(error.kind(), io::ErrorKind::AddrInUse);
     assert!(error.to_string().starts_with(&format!("TCP {}: ", running.address)), "{error}");
-    // A port on which another program has a UDP socket is refused too, and no socket is left
-    // behind.
+    // Binding also fails if another program holds the UDP port, and leaves no socket open.
     let taken = SocketAddr::new(LOOPBACK.ip(), ports::free_port());
     let other = UdpSocket::bind(taken).await.unwrap();
     let error = DnsSockets::bind(&[taken]).unwrap_err();

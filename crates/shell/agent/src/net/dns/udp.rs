@@ -21,7 +21,7 @@ use super::{
     recursors,
 };
 
-/// Size of the largest datagram, in bytes.
+/// Maximum size of a UDP datagram, in bytes.
 const MAX_PACKET: usize = 65_535;
 /// Delay after a receive error, which may be persistent.
 const ERROR_BACKOFF: Duration = Duration::from_millis(100);
@@ -85,7 +85,7 @@ impl Worker {
                 }
                 Err(error) if is_idle(&error) => {}
                 Err(error) => {
-                    tracing::warn!(%error, "failed to receive DNS questions");
+                    tracing::warn!(%error, "failed to receive a DNS query");
                     // Blocking is fine here: the thread serves only this socket.
                     thread::park_timeout(ERROR_BACKOFF);
                 }
@@ -133,7 +133,7 @@ const fn sender(client: &Client) -> QueryOrigin {
 
 fn send(socket: &DatagramSocket, reply: &[u8], client: &Client) {
     if let Err(error) = socket.send(reply, client) {
-        tracing::debug!(%error, %client, "failed to send a DNS answer");
+        tracing::debug!(%error, %client, "failed to send a DNS response");
     }
 }
 

@@ -21,7 +21,7 @@ async fn resolves_large_token_under_continuous_writes() {
         (agent.cluster().clone(), Caller::Client(Some(Secret::new("right".into()))));
     let resolving = spawn_blocking(move || client.identify(&caller));
     tokio::select! {
-        () = writing => panic!("the writes have ended"),
+        () = writing => panic!("the write loop ended unexpectedly"),
         found = timeout(WAIT_TIMEOUT, resolving) => {
             assert!(found.unwrap().unwrap().unwrap().token().is_some());
         }

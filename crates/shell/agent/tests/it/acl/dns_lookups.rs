@@ -1,4 +1,4 @@
-//! Every kind of DNS question, with each token as the agent's DNS token.
+//! Tests every kind of DNS lookup, using each test token as the agent's DNS token.
 
 use agent::Agent;
 use config::AgentTokenKind;
@@ -55,7 +55,7 @@ kinds! {
     Address => ("7f000002.addr.dc1.consul", A, [ONE; 3]),
 }
 
-/// Other forms and types, and questions that have no kind in their name.
+/// Cases for other name forms and record types, and for names without a lookup kind.
 const OTHERS: &[Row] = &[
     ("v1.web.service.consul", Any, GUARDED),
     ("_web._tcp.service.consul", Srv, [WITH_ADDRESS, NXDOMAIN, SERVFAIL]),
@@ -98,7 +98,7 @@ async fn populate(agent: &Agent) {
     // The server registers itself in the catalog shortly after startup.
     let deadline = Instant::now() + WAIT_TIMEOUT;
     while resolve(agent, "management", "consul", Ns).await == EMPTY {
-        assert!(Instant::now() < deadline, "the zone never got its server");
+        assert!(Instant::now() < deadline, "timed out waiting for the zone's NS record");
     }
 }
 
@@ -114,7 +114,7 @@ async fn resolve(agent: &Agent, token: &str, name: &str, kind: RecordType) -> Re
 }
 
 #[test]
-fn each_row_asks_a_question_of_its_kind() {
+fn each_case_parses_as_its_lookup_kind() {
     for row in KINDS {
         let labels: Vec<&str> = row.0.trim_end_matches(".consul").split('.').collect();
         assert_eq!(row_of(&dns::parse(&labels, false).unwrap()), *row);

@@ -27,7 +27,7 @@ pub(super) fn method(method: &Value, meta: bool) -> String {
     lines.field("Description", text(method, "Description"));
     lines.field_if_set("MaxTokenTTL", text(method, "MaxTokenTTL"));
     lines.field_if_set("TokenLocality", text(method, "TokenLocality"));
-    // The label is wider than the column.
+    // Written as a plain line, because this label is wider than the label column.
     match text(method, "TokenNameFormat") {
         "" => {}
         format => lines.line(&format!("TokenNameFormat: {format}")),

@@ -122,8 +122,8 @@ pub(super) fn to_client_json(value: &Value, schema: &Schema) -> Value {
     }
 }
 
-/// Adds what Consul's Go client prints inside an object: a template's variable as `Name`, and
-/// `Datacenters` of every expanded policy. The API's spelling `name` stays, for existing scripts.
+/// Adds the nested fields that Consul's Go client prints: a template's variable as `Name`, and
+/// `Datacenters` in every expanded policy. The API's lowercase `name` is kept for existing scripts.
 fn complete_nested(object: &mut Value) {
     for field in ["TemplateVariables", "BindVars"] {
         if let Some(Value::Object(variables)) = object.get_mut(field) {

@@ -45,8 +45,8 @@ const AGENT_VALIDATED_KEYS: &[&str] = &[
 /// Parses an entry from `text`, read from `path` (`-` for standard input).
 ///
 /// # Errors
-/// Uses Consul's wording, which omits the file name. Only our own illegal-character errors include
-/// it.
+/// Errors use Consul's wording, which omits the file name. The exception is the error for a
+/// lookalike character, which Consul does not have.
 pub(super) fn decode_file(path: &str, text: &str) -> Result<ParsedEntry, String> {
     decode_entry(text).map_err(|error| match error {
         EntryError::Syntax(HclError { line, column, message, kind })

@@ -78,10 +78,10 @@ fn export_warning(
 ) -> String {
     let (name, partition) = (&intentions.name, intentions.tenancy.partition());
     let reason = match exports {
-        None => format!("there is no entry exported-services/{partition}"),
+        None => format!("config entry exported-services/{partition} does not exist"),
         Some(entry) => {
             let names: Vec<&str> = entry.services.iter().map(|service| &*service.name).collect();
-            format!("exported-services/{partition} has: {}", names.join(", "))
+            format!("exported-services/{partition} lists: {}", names.join(", "))
         }
     };
     format!("Warning: {name} is not exported to {peer} ({reason})")

@@ -2,8 +2,8 @@
 //!
 //! The proxy holds no configuration of its own. It watches the agent for its plan (listeners,
 //! upstreams, intentions) and its leaf certificate, and asks the agent to authorize each inbound
-//! connection. If the agent is unreachable, the cached plan decides. If the agent rejects the
-//! proxy's token, the proxy is suspended until the token is accepted again.
+//! connection. If the agent is unreachable, connections are authorized against the cached plan. If
+//! the agent rejects the proxy's token, the proxy is suspended until the token is accepted again.
 
 mod access;
 mod agent_client;
@@ -158,7 +158,7 @@ impl Subcommand for Proxy {
             }
         };
         log::start(&self.log_level, self.log_json)?;
-        let mut interrupt = Interrupt::listen().context("Error waiting for signals")?;
+        let mut interrupt = Interrupt::listen().context("Error installing signal handlers")?;
         let client = || call.client(&self.http);
         let access = TokenStatus::default();
         let session = Box::pin(async {

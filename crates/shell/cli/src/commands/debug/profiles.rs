@@ -23,7 +23,7 @@ pub(super) async fn unavailable_reason(client: &Client) -> Option<String> {
             let text = "Set enable_debug to true on target agent to enable profiling.";
             Some(text.to_owned())
         }
-        Err(error) => Some(format!("The token needs operator = \"read\": {error}")),
+        Err(error) => Some(format!("Profiling requires a token with operator = \"read\": {error}")),
     }
 }
 
@@ -72,7 +72,7 @@ async fn capture_periodically(
                 let threads = save(client, "goroutine", None, &sample_dir, "goroutine.prof").await;
                 join_errors([heap, threads])?;
             }
-            // At most one sample per second.
+            // Directories are named by the second, so skip a second sample within the same second.
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
             Err(error) => return Err(error.to_string()),
         }

@@ -87,8 +87,9 @@ impl Subcommand for Create {
             }
             let context = format!("Error creating intention \"{}\"", row.summary());
             match client.post("/v1/connect/intentions").json(&body).send_ok().await {
-                // Intentions for peers are usually written as config entries, which the legacy
-                // endpoint does not edit. It reports a duplicate first, so nothing is replaced.
+                // Intentions for peers are usually defined in config entries, which the legacy
+                // endpoint cannot edit, so fall back to an upsert. The legacy endpoint checks for
+                // duplicates first, so the upsert cannot replace an existing intention.
                 Err(error)
                     if !row.source_peer.is_empty()
                         && error.api_error_kind() == Some(ApiErrorKind::IntentionInConfigEntry) =>

@@ -60,5 +60,5 @@ fn not_found_notice(source: &str, destination: &str) -> String {
         true => "",
         false => " Write a peer's service as peer:NAME/SERVICE.",
     };
-    format!("There was no intention from {source:?} to {destination:?}; nothing changed.{hint}")
+    format!("No intention from {source:?} to {destination:?} exists; nothing changed.{hint}")
 }

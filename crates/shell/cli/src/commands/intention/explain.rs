@@ -58,7 +58,7 @@ impl Explanation {
         let others: Vec<&String> =
             self.intentions.iter().filter(|intention| !is_deciding(intention)).collect();
         if !others.is_empty() {
-            lines.push("Without effect on this call:".to_owned());
+            lines.push("Other matching intentions (not applied):".to_owned());
             lines.extend(others.into_iter().map(|other| format!("  {other}")));
         }
         lines
@@ -78,7 +78,8 @@ mod tests {
         let decided = lines("Matched L4 intention: a => b", &["a => b", "* => b"]);
         assert_eq!(
             decided,
-            "Denied: Matched L4 intention: a => b|Without effect on this call:|  * => b"
+            "Denied: Matched L4 intention: a => b|Other matching intentions (not applied):|  * \
+             => b"
         );
         assert_eq!(lines("Default intention policy", &[]), "Denied: Default intention policy");
     }

@@ -37,7 +37,7 @@ impl KvPair {
         }
         STANDARD
             .decode(self.base64())
-            .map_err(|error| ClientError::Decode(format!("the value of {:?}: {error}", self.key)))
+            .map_err(|error| ClientError::Decode(format!("invalid value for key {:?}: {error}", self.key)))
     }
 
     /// Formats the entry for `-detailed`, one field per line. The value is included only if given.

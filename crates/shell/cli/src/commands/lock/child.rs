@@ -20,7 +20,7 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
     Succeeded,
-    /// The reason has been printed to stderr.
+    /// The job failed; the reason has already been printed to stderr.
     Failed,
     /// The job was terminated because the lock was lost or about to be.
     LockLost,
@@ -52,7 +52,7 @@ impl Child {
 
     /// Waits for the job to exit, sending heartbeats meanwhile. Cancel safe.
     pub(super) async fn join(&mut self) -> Result<Outcome, Failure> {
-        let text = "Error running handler: its supervisor was terminated, which ended the child";
+        let text = "Error running handler: the supervisor process was terminated and stopped the child";
         self.wait().await?.ok_or_else(|| Failure::new(text))
     }
 
@@ -73,7 +73,7 @@ impl Child {
                 // The supervisor was killed, so the job's processes have been reparented to this
                 // one.
                 job::terminate(Scope::All).await?;
-                Err(Failure::new(format!("Error running handler: its supervisor ended: {status}")))
+                Err(Failure::new(format!("Error running handler: the supervisor process exited unexpectedly: {status}")))
             }
         }
     }
@@ -87,7 +87,7 @@ impl Child {
     fn signal(&self, signal: Signal) {
         let pid = self.0.id().and_then(|pid| i32::try_from(pid).ok()).and_then(Pid::from_raw);
         if let Some(pid) = pid {
-            // It may already have exited.
+            // Ignore the error: the supervisor may already have exited.
             let _ = kill_process(pid, signal);
         }
     }

@@ -8,7 +8,8 @@ use tokio::time::{Instant, sleep};
 use crate::report::{Failure, ResultExt};
 use crate::system::process_tree::{Process, descendants};
 
-/// Grace period between SIGTERM and SIGKILL. Others can acquire a lost lock after 15 seconds.
+/// Grace period between SIGTERM and SIGKILL. It must be shorter than the 15-second lock-delay,
+/// after which another session can acquire a lost lock.
 pub(super) const KILL_GRACE_PERIOD: Duration = Duration::from_secs(5);
 /// Interval between scans of the process tree.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -23,7 +24,7 @@ pub(super) enum Scope {
 
 /// Makes this process a subreaper, so that no descendant escapes. Returns its Unix session ID.
 pub(super) fn adopt_orphans() -> Result<i32, Failure> {
-    let text = "Error starting handler: its processes cannot be tracked; mount /proc";
+    let text = "Error starting handler: cannot track child processes; mount /proc";
     let current = Process::current().ok_or_else(|| Failure::new(text))?;
     set_child_subreaper(Some(current.id)).context("Error starting handler")?;
     Ok(current.session)
@@ -46,7 +47,7 @@ pub(super) async fn terminate(scope: Scope) -> Result<(), Failure> {
         survivors.iter().map(|process| process.id.as_raw_pid().to_string()).collect();
     let ids = ids.join(", ");
     Err(Failure::new(format!(
-        "Error stopping handler: cannot kill PID {ids}; it runs without the lock"
+        "Error stopping handler: cannot kill PID {ids}, which is still running without the lock"
     )))
 }
 
@@ -56,7 +57,8 @@ pub(super) async fn wait_for_exit(scope: Scope, signals: &[Signal], limit: Durat
     while let Some(processes) = remaining(scope) {
         for process in processes {
             for signal in signals {
-                // It may already have exited; the next scan finds any survivor.
+                // Ignore the error: the process may already have exited, and the next scan finds
+                // any survivor.
                 let _ = kill_process(process.id, *signal);
             }
         }
@@ -70,7 +72,8 @@ pub(super) async fn wait_for_exit(scope: Scope, signals: &[Signal], limit: Durat
 
 /// Reaps exited children and lists the remaining descendants; `None` if there are none.
 fn remaining(scope: Scope) -> Option<Vec<Process>> {
-    // The error is ECHILD. Unlike the list, it cannot miss a process that forks and exits.
+    // `wait` fails with ECHILD once no children remain. Unlike a scan of the process tree, this
+    // cannot miss a process that forks and exits.
     while wait(WaitOptions::NOHANG).ok()?.is_some() {}
     let mut all = descendants(getpid());
     let Scope::Session(session) = scope else { return Some(all) };

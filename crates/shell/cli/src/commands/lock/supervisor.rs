@@ -30,8 +30,8 @@ pub(super) const ABANDONED: u8 = 3;
 /// Exit code if the job was terminated because this process received SIGTERM or SIGINT.
 pub(super) const TERMINATED: u8 = 4;
 
-/// Maximum time between heartbeats. A session that is no longer renewed lives for at least 23
-/// seconds, which leaves time for [`job::GRACE`].
+/// Maximum time between heartbeats. A session that is no longer renewed stays valid for at least 23
+/// seconds, which leaves time for [`job::KILL_GRACE_PERIOD`].
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(15);
 /// Time allowed for background processes to exit or daemonize after the program exits.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -57,7 +57,8 @@ async fn run(
     let mut exits = signal(SignalKind::child()).context(context)?;
     let mut heartbeats = signal(SignalKind::from_raw(HEARTBEAT.as_raw())).context(context)?;
     set_parent_process_death_signal(Some(Signal::TERM)).context(context)?;
-    // Check the parent afterwards: the death signal is not sent if it has already exited.
+    // Check the parent only after setting the death signal, which is not sent if the parent has
+    // already exited.
     let parent: Option<i32> = arguments.next().and_then(|id| id.to_str()?.parse().ok());
     if parent != Some(Pid::as_raw(getppid())) {
         return Err(Failure::new(format!("{context}: consul lock has exited")));
@@ -93,8 +94,8 @@ async fn run(
                     "Terminated background processes of the child; start them with setsid if they \
                  should outlive the lock",
                 );
-                // Report failure because their work is unfinished, like that of `gzip` in
-                // `dump > >(gzip > file)`.
+                // Report failure, because the killed processes had not finished their work (for
+                // example, `gzip` in `dump > >(gzip > file)`).
                 1
             }
             None => job::terminate(Scope::All).await.map(|()| TERMINATED)?,

@@ -224,7 +224,7 @@ impl Signer<'_> {
         let timed_out = |_| {
             let host = &identity.url;
             identity_error(format!(
-                "no response from {host} within {STS_TIMEOUT:?}; set another endpoint with \
+                "request to {host} timed out after {STS_TIMEOUT:?}; set another endpoint with \
                  -aws-sts-endpoint"
             ))
         };

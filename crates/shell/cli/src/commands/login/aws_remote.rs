@@ -161,7 +161,7 @@ async fn send(request: Request<'_>, limit: Duration) -> Result<Response, String>
         Ok(Ok(response)) => Ok(response),
         Ok(Err(ClientError::Transport { reason, .. })) => Err(reason),
         Ok(Err(error)) => Err(error.to_string()),
-        Err(_) => Err(format!("no response within {} s", limit.as_secs())),
+        Err(_) => Err(format!("request timed out after {}s", limit.as_secs())),
     }
 }
 
@@ -180,7 +180,7 @@ fn parse_credentials(response: &Response) -> Result<Credentials, String> {
         (Some(key_id), Some(secret)) => {
             Ok(Credentials { key_id, secret, session: field("Token").unwrap_or_default() })
         }
-        _ => Err("the response has no AccessKeyId and SecretAccessKey".to_owned()),
+        _ => Err("the response is missing AccessKeyId or SecretAccessKey".to_owned()),
     }
 }
 

@@ -49,8 +49,8 @@ impl BrowserFlags {
     ) -> Result<Value, Failure> {
         let address = self.address.as_str();
         let listener =
-            TcpListener::bind(address).await.context("Error listening for the browser")?;
-        let port = listener.local_addr().context("Error listening for the browser")?.port();
+            TcpListener::bind(address).await.context("Error listening for the OIDC callback")?;
+        let port = listener.local_addr().context("Error listening for the OIDC callback")?.port();
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
         // The nonce ensures that only this client can complete the login, even if others see the
         // URL.
@@ -68,7 +68,7 @@ impl BrowserFlags {
         call.print_stderr("Complete the login via your OIDC provider. Launching browser to:");
         call.print_stderr(&format!("\n    {url}\n"));
         open_browser(url, call.environment);
-        let mut callback = callback(&listener).await.context("Error listening for the browser")?;
+        let mut callback = callback(&listener).await.context("Error listening for the OIDC callback")?;
         if let Some(error) = callback.get("error") {
             let reason = callback.get("error_description").unwrap_or(error);
             return Err(Failure::new(format!(

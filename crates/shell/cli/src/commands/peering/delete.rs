@@ -48,7 +48,7 @@ impl Subcommand for Delete {
         Ok(if may_exist {
             report
         } else {
-            report.notice(format!("There was no peering with name {name}; nothing changed."))
+            report.notice(format!("No peering with name {name} exists; nothing changed."))
         })
     }
 }

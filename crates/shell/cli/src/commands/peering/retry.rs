@@ -36,7 +36,7 @@ impl Subcommand for Retry {
         let name = required(&self.name, "name")?;
         let client = call.client(&self.http)?;
         let request = client.put(&format!("/v1/peering/retry/{name}"));
-        request.send_ok().await.context(&format!("Error connecting with {name}"))?;
+        request.send_ok().await.context(&format!("Error connecting to {name}"))?;
         Ok(Report::text(format!("{name} is connected")))
     }
 }

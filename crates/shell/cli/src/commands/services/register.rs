@@ -106,7 +106,7 @@ impl Subcommand for Register {
 
 /// A `-tagged-address` that is not `host:port`.
 #[derive(Debug, thiserror::Error)]
-#[error("{0:?} is not host:port")]
+#[error("invalid address {0:?}; expected host:port")]
 struct TaggedAddressError(String);
 
 impl Register {

@@ -37,7 +37,7 @@ impl<N: TenancyLevel> Subcommand for Read<N> {
         let Some(response) =
             response.and_then(|response| response.ok_or_not_found()).context(&context)?
         else {
-            return Err(Failure::new(format!("There is no {} \"{name}\"", N::LABEL)));
+            return Err(Failure::new(format!("No such {}: \"{name}\"", N::LABEL)));
         };
         style.render_one(&response).context(&context)
     }

@@ -65,7 +65,7 @@ impl Drop for TerminateOnDrop {
             // handler.
             let descendant_ids = descendants(pid).into_iter().map(|process| process.id);
             for pid in [pid].into_iter().chain(descendant_ids) {
-                // It may already have exited.
+                // Ignore the error: the process may already have exited.
                 let _ = kill_process(pid, Signal::TERM);
             }
         }

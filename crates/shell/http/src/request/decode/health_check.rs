@@ -1,4 +1,4 @@
-//! `Check` and `Checks` of a catalog registration.
+//! Decodes the `Check` and `Checks` fields of a catalog registration.
 
 use model::{
     HealthCheck,

@@ -99,7 +99,7 @@ impl Body {
         ] {
             if !written.is_empty() && !written.eq_ignore_ascii_case(asked) {
                 let text =
-                    format!("{key} of the body is {written:?}, but that of the URL {asked:?}");
+                    format!("{key} is {written:?} in the request body but {asked:?} in the URL");
                 return Err(HttpError::bad_request(text));
             }
         }

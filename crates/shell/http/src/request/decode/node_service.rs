@@ -1,4 +1,4 @@
-//! `Service` of a catalog registration.
+//! Decodes the `Service` field of a catalog registration.
 
 use model::{
     NodeService, Nullable,

@@ -35,7 +35,7 @@ fn template(fields: &mut Fields<'_, '_>) -> QueryTemplate {
     }
 }
 
-/// Adds those of `names` to `empty` that are written as `[]` or `{}`.
+/// Appends to `empty` each field in `names` whose value is `[]` or `{}`.
 fn record_empty(fields: &Fields<'_, '_>, names: &[&str], empty: &mut Vec<Str>) {
     let found = names.iter().filter(|name| fields.is_empty_collection(name));
     empty.extend(found.map(|name| Str::from(*name)));

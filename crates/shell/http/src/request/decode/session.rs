@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn null_opts_out_of_the_default_check_but_not_of_named_ones() {
+    fn null_disables_default_check_but_keeps_named_checks() {
         let (none, web) = (Vec::<String>::new(), vec!["web".to_owned()]);
         for null in [r#"{"Checks": null}"#, r#"{"node_checks": null}"#] {
             assert_eq!(checks(null), [none.clone(), none.clone()], "{null}");

@@ -46,7 +46,7 @@ pub(crate) fn read(bytes: &[u8]) -> Result<Vec<Operation>, HttpError> {
         let read = decoder::decode(operation, |fields| decode_operation(fields, &mut malformed));
         let read = read.map_err(|problem| undecodable(&BodyError::from(problem)))?;
         let Some(cause) = malformed else { return Ok(read) };
-        Err(undecodable(&format_args!("the Value of operation {index} is not base64: {cause}")))
+        Err(undecodable(&format_args!("the Value of operation {index} is not valid base64: {cause}")))
     };
     operations.iter().enumerate().map(read).collect()
 }
@@ -83,7 +83,7 @@ fn decode_operation(fields: &mut Fields<'_, '_>, malformed: &mut Option<String>)
 
 fn kv(fields: &mut Fields<'_, '_>, malformed: &mut Option<String>) -> Operation {
     let verb_name = fields.text("Verb");
-    // Go ignores line breaks, which the `base64` command inserts.
+    // Go's base64 decoder ignores line breaks, which the `base64` command inserts.
     let value = KvEntry::decode_value(&fields.text("Value").replace(['\r', '\n'], ""));
     *malformed = value.as_ref().err().map(ToString::to_string);
     let entry = KvEntry {

@@ -1,4 +1,4 @@
-//! `POST /v1/acl/login`, `/v1/acl/logout` and `/v1/acl/oidc/…`
+//! Login and logout: `POST /v1/acl/login`, `/v1/acl/logout` and `/v1/acl/oidc/…`.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! `/v1/acl/token…` and `/v1/acl/bootstrap`
+//! `/v1/acl/token…` and `/v1/acl/bootstrap`: ACL tokens.
 
 use std::sync::Arc;
 

@@ -45,7 +45,7 @@ async fn populated_cluster() -> (DenyCluster, String) {
     (fixture, service_token)
 }
 
-/// acl/A-31
+/// Covers acl/A-31.
 #[tokio::test(flavor = "multi_thread")]
 async fn cannot_modify_foreign_checks_indirectly() {
     let (fixture, service_token) = populated_cluster().await;
@@ -138,8 +138,8 @@ async fn hidden_rows_are_indistinguishable_from_absent() {
     fixture.agent.shutdown().await;
 }
 
-/// Cached results and certificates are shared between callers. acl/A-14, acl/A-20, acl/A-23,
-/// acl/A-25, acl/A-50
+/// Cached results and certificates are shared between callers. Covers acl/A-14, acl/A-20, acl/A-23,
+/// acl/A-25 and acl/A-50.
 #[tokio::test(flavor = "multi_thread")]
 async fn cached_results_are_filtered_per_caller() {
     let (fixture, service_token) = populated_cluster().await;
@@ -184,7 +184,7 @@ async fn cached_results_are_filtered_per_caller() {
     fixture.agent.shutdown().await;
 }
 
-/// acl/A-15, acl/A-16, acl/A-18, peering/I-28
+/// Covers acl/A-15, acl/A-16, acl/A-18 and peering/I-28.
 #[tokio::test(flavor = "multi_thread")]
 async fn imported_rows_are_filtered_on_all_endpoints() {
     let (fixture, _) = populated_cluster().await;
@@ -219,7 +219,7 @@ async fn imported_rows_are_filtered_on_all_endpoints() {
     fixture.agent.shutdown().await;
 }
 
-/// acl/A-30
+/// Covers acl/A-30.
 #[tokio::test(flavor = "multi_thread")]
 async fn ui_pages_use_default_token() {
     let fixture = DenyCluster::with(|config| config.acl.key_list_policy = true).await;

@@ -13,7 +13,7 @@ pub(super) struct Row {
     pub(super) request: TableRequest,
     /// Setup request sent before each attempt.
     pub(super) setup: Option<TableRequest>,
-    /// Outcomes, each with the tokens that get it.
+    /// The expected outcomes, each with the names of the tokens that it applies to.
     pub(super) expected: Vec<(&'static str, Vec<&'static str>)>,
 }
 

@@ -45,7 +45,7 @@ pub(super) fn migrate(
         redb::Error::Io(source) if source.kind() != io::ErrorKind::InvalidData => {
             OpenError::Io { action: "open", path: name.into(), source }
         }
-        error => damaged(name, format!("it is damaged or no raft log ({error})")),
+        error => damaged(name, format!("it is corrupt or not a Raft log ({error})")),
     };
     let mut builder = Database::builder();
     builder.set_cache_size(CACHE_BYTES);
@@ -57,7 +57,7 @@ pub(super) fn migrate(
     if !has_log_tables(&transaction).map_err(failed)? {
         return Err(OpenError::Damaged {
             path: name.into(),
-            reason: "it is the database of another program; move it away or give the agent another data directory".into(),
+            reason: "it is a database of another program; move it elsewhere or use a different data directory".into(),
         });
     }
     copy(&transaction, folder).map_err(|error| match error {

@@ -12,7 +12,8 @@ use crate::{error::OpenError, rt, stored};
 
 /// Recovery hint appended to corruption errors.
 pub(super) const RESTORE_HINT: &str =
-    "restore the data directory from a backup, or move its directory raft away to start afresh";
+    "restore the data directory from a backup, or move its raft subdirectory elsewhere to start \
+     with empty state";
 
 /// Free disk space required to create a log, in bytes.
 const MIN_FREE_BYTES: usize = 256 << 10;
@@ -46,7 +47,7 @@ pub(super) fn load(folder: &Arc<dyn Folder>, name: &Path) -> Result<Option<Log>,
         return match older.is_empty() {
             true => Ok(None),
             false => {
-                Err(damaged(name, "it is missing, but earlier parts of the log are there".into()))
+                Err(damaged(name, "it is missing, but older log segments exist".into()))
             }
         };
     };
@@ -68,7 +69,7 @@ pub(super) fn load(folder: &Arc<dyn Folder>, name: &Path) -> Result<Option<Log>,
     };
     older.sort_unstable();
     if let Some(later) = older.last().filter(|number| **number >= current.number) {
-        let reason = format!("it is older than the part \"{}.{later}\"", name.display());
+        let reason = format!("it is older than segment \"{}.{later}\"", name.display());
         return Err(damaged(name, reason));
     }
     let mut log = Log {
@@ -144,9 +145,9 @@ fn unusable(path: &Path, error: SegmentError) -> OpenError {
     let reason = match error {
         SegmentError::Io(source) => return io_error("read", path, source),
         SegmentError::Newer(format) => format!(
-            "it is a raft log of format {format}, which this release does not read; start the newer release again"
+            "it uses Raft log format {format}, which this release does not support; run the newer release"
         ),
-        SegmentError::Foreign | SegmentError::Damaged => "it is damaged or no raft log".into(),
+        SegmentError::Foreign | SegmentError::Damaged => "it is corrupt or not a Raft log".into(),
     };
     damaged(path, reason)
 }

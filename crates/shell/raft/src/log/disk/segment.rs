@@ -101,8 +101,8 @@ impl Segment {
         })
     }
 
-    /// Reads a segment and collects its metadata in `rows`. If `until` is given, all frames before
-    /// it must be intact; otherwise the last frame may be torn.
+    /// Reads a segment and collects its metadata in `rows`. If the frame number `until` is given,
+    /// all frames before it must be intact; otherwise the last frame may be torn.
     pub(super) fn read(
         file: Arc<dyn RandomAccessFile>,
         until: Option<u64>,

@@ -49,7 +49,8 @@ fn content(disk: &Disk) -> Content {
     (terms.collect(), disk.end().unwrap())
 }
 
-/// One commit: entries to truncate, entries to append, and an optional purge.
+/// Parameters of one commit: the numbers of entries to truncate and to append, and an optional
+/// purge.
 #[derive(Clone, Debug)]
 struct Step {
     appended: u64,
@@ -138,7 +139,7 @@ proptest! {
             disk.commit(&[]).unwrap();
         }
         let files = simulated.image().len();
-        prop_assert!(files <= 4, "{} files without an entry", files);
+        prop_assert!(files <= 4, "{} files remain although the log is empty", files);
     }
 }
 
@@ -161,23 +162,23 @@ fn missing_segment_error_names_the_file() {
     let message = open_error(&|image| drop(image.remove(&LogFileName::Current)));
     assert!(message.starts_with("\"raft.db\" cannot be used: it is missing, but"), "{message}");
     let message = open_error(&|image| drop(image.remove(&newest)));
-    let missing = format!("{:?} cannot be used: it is missing", newest.to_path("raft.db".as_ref()));
+    let missing = format!("{:?} cannot be used: the segment is missing", newest.to_path("raft.db".as_ref()));
     assert!(message.starts_with(&missing), "{message}");
     // Rejected even if a snapshot covers the entries: Raft reads the log from its first entry.
     let mut image = intact.clone();
     image.remove(&LogFileName::Older(1));
     let message =
         open(&SimulatedDisk::from_image(image)).recover(Some(39)).unwrap_err().to_string();
-    assert!(message.starts_with("\"raft.db.1\" cannot be used: it is missing"), "{message}");
+    assert!(message.starts_with("\"raft.db.1\" cannot be used: the segment is missing"), "{message}");
     assert!(message.ends_with(RESTORE_HINT), "{message}");
     let message = open_error(&|image| {
         let older = image.remove(&newest).unwrap();
         image.insert(LogFileName::Current, older.clone());
         image.insert(newest, older);
     });
-    assert!(message.contains("it is older than the part \"raft.db."), "{message}");
+    assert!(message.contains("it is older than segment \"raft.db."), "{message}");
     let message = open_error(&|image| image.get_mut(&newest).unwrap()[100] ^= 1);
-    assert!(message.starts_with("\"raft.db.") && message.contains("it is damaged"), "{message}");
+    assert!(message.starts_with("\"raft.db.") && message.contains("it is corrupt"), "{message}");
 }
 
 #[test]

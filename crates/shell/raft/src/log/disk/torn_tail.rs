@@ -23,7 +23,7 @@ pub(super) fn report(log: &Log, name: &Path) -> io::Result<()> {
     if end == start {
         return Ok(());
     }
-    // A full disk must not prevent the start.
+    // A full disk must not prevent startup.
     let copy = match copy(log, start..end) {
         Ok(()) => LogFileName::Dropped.to_path(name).display().to_string(),
         Err(error) => format!("none ({error})"),

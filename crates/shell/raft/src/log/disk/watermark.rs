@@ -63,7 +63,7 @@ pub(super) fn check(folder: &dyn Folder, log: Option<&Log>, name: &Path) -> Resu
     let failed = |error| io_error("read", &path, error);
     let Some(file) = folder.open(LogFileName::Watermark).map_err(failed)? else { return Ok(()) };
     let Some(log) = log else {
-        return Err(damaged(name, "it is missing, but this server has written to it".into()));
+        return Err(damaged(name, "it is missing, but this server has previously written to it".into()));
     };
     let mut bytes = [0; LENGTH];
     if file.len().map_err(failed)? >= LENGTH as u64 {
@@ -72,7 +72,7 @@ pub(super) fn check(folder: &dyn Folder, log: Option<&Log>, name: &Path) -> Resu
     match decode(&bytes) {
         None => tracing::warn!(
             file = %path.display(),
-            "the Raft log's watermark is damaged, as after a power failure; the end of the log cannot be verified"
+            "the Raft log watermark is corrupt, possibly after a power failure; cannot verify the end of the log"
         ),
         Some((next_frame, end)) if log.current.next_frame < next_frame => {
             let reason = format!(

@@ -152,7 +152,7 @@ impl SimulatedDisk {
         self.changed.notify_all();
     }
 
-    /// Waits until a sync has begun and is being held.
+    /// Waits until a sync has started and is blocked by [`Self::hold_syncs`].
     pub(crate) fn wait_for_sync(&self) {
         let waited = self.changed.wait_while(self.state(), |state| !state.is_syncing);
         drop(waited.unwrap());

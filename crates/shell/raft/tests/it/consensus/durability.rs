@@ -30,7 +30,7 @@ async fn acknowledged_writes_survive_restart() {
     // Even the first read after startup sees every write.
     assert_eq!(keys(&consensus.store(), ""), before);
     assert_eq!(consensus.store().index(), index);
-    assert!(consensus.leadership().borrow().term > term, "every start has a term of its own");
+    assert!(consensus.leadership().borrow().term > term, "every startup begins a new term");
     put(&consensus, "after", b"").await;
     assert!(consensus.store().index() > index);
     consensus.shutdown().await;

@@ -22,7 +22,7 @@ fn memory_process() {
             put(&consensus, &number.to_string(), &[7; 500]).await;
         }
         assert_eq!(keys(&consensus.store(), "").len(), 200);
-        assert!(consensus.counters().snapshots > 0, "snapshots are versions in memory");
+        assert!(consensus.counters().snapshots > 0, "snapshots are also taken in memory");
         for file in fs::read_dir("/proc/self/fd").unwrap() {
             let target = fs::read_link(file.unwrap().path()).unwrap_or_default();
             let is_file = fs::metadata(&target).is_ok_and(|metadata| metadata.is_file());

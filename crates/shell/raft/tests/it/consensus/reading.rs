@@ -16,7 +16,7 @@ async fn a_blocked_reader_wakes_for_its_rows_only() {
     assert!(!registration.has_changed());
     put(&consensus, "mine/b", b"1").await;
     registration.changed().await;
-    assert!(keys(&consensus.store(), "mine/").contains_key("mine/b"), "published before it fires");
+    assert!(keys(&consensus.store(), "mine/").contains_key("mine/b"), "the version is published before the watch fires");
     drop(registration);
     assert_eq!(consensus.watchers().watched_keys(), 0);
     consensus.shutdown().await;
@@ -40,11 +40,11 @@ async fn no_change_is_missed_by_a_blocking_query() {
                     if index == seen.1 {
                         let woken =
                             rt::timeout_at(rt::now() + TEST_TIMEOUT, registration.changed()).await;
-                        woken.unwrap_or_else(|_| panic!("asleep at {seen:?}"));
+                        woken.unwrap_or_else(|_| panic!("missed a wakeup at {seen:?}"));
                         continue;
                     }
 
-                    assert!(index > seen.1, "an index never falls");
+                    assert!(index > seen.1, "the index never decreases");
                     seen = (entry.map_or(Vec::new(), |entry| entry.value.clone()), index);
                 }
             })
@@ -66,7 +66,7 @@ async fn subscriber_receives_every_batch() {
     put(&consensus, "a", b"").await;
     put(&consensus, "b", b"").await;
     for key in ["a", "b"] {
-        let Some(Change::Batch(batch)) = subscription.next().await else { panic!("a batch") };
+        let Some(Change::Batch(batch)) = subscription.next().await else { panic!("expected a batch") };
         assert_eq!(batch.touched.len(), 1);
         assert_eq!(batch.touched[0].table, TableId::Kv);
         assert_eq!(batch.touched[0].key, Key::of(&["default", "default", key]));

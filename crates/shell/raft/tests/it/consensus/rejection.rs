@@ -31,7 +31,7 @@ async fn corrupt_log_error_names_the_file() {
     fs::write(&path, [0xa5; 40_000]).unwrap();
     let error = Consensus::open(options(directory.path())).await.unwrap_err();
     assert!(matches!(&error, OpenError::Damaged { path: named, .. } if *named == path), "{error}");
-    assert_eq!(fs::read(&path).unwrap(), [0xa5; 40_000], "and left alone");
+    assert_eq!(fs::read(&path).unwrap(), [0xa5; 40_000], "the corrupt file is not modified");
 }
 
 #[tokio::test]
@@ -44,7 +44,7 @@ async fn rejects_consul_data_dir_with_migration_hint() {
         fs::write(raft.join(file), "theirs").unwrap();
     }
     let error = Consensus::open(options(directory.path())).await.unwrap_err().to_string();
-    assert!(error.contains("the data of a HashiCorp Consul server; move it away"), "{error}");
+    assert!(error.contains("the data of a HashiCorp Consul server; move it elsewhere"), "{error}");
     assert_eq!(fs::read(raft.join("raft.db")).unwrap(), b"theirs");
 }
 
@@ -147,7 +147,7 @@ async fn queued_writes_are_bounded_in_bytes() {
             Err(other) => panic!("{other}"),
         }
     }
-    assert!(done >= 3 && rejected > 0, "{done} done, {rejected} refused");
+    assert!(done >= 3 && rejected > 0, "{done} succeeded, {rejected} rejected");
     assert_eq!(keys(&consensus.store(), "").len(), done);
     put(&consensus, "after", b"").await;
     consensus.shutdown().await;
@@ -171,7 +171,7 @@ async fn queued_writes_are_bounded_in_count() {
     });
     let results = futures_util::future::join_all(writers).await;
     let busy = |result: &Result<_, _>| matches!(result, Err(ProposeError::Busy { limit: 8_192 }));
-    assert_eq!(results.iter().filter(|result| result.is_ok()).count(), 9, "one, and eight wait");
+    assert_eq!(results.iter().filter(|result| result.is_ok()).count(), 9, "one write is in flight and eight are queued");
     assert_eq!(results.iter().filter(|result| busy(result)).count(), 91);
     consensus.shutdown().await;
 }

@@ -38,7 +38,7 @@ async fn startup_restores_latest_snapshot_and_replays_log() {
     assert_eq!(snapshots(directory.path()).len(), 2, "the newest two");
     let log = log_bytes(directory.path());
     // An entry is about 600 bytes, and eight snapshots need 50,000 bytes each.
-    assert!((600..1500).contains(&written), "by bytes: {written} writes");
+    assert!((600..1500).contains(&written), "snapshots are triggered by size: {written} writes");
     assert!(log < 2_000_000, "the log is purged: {log} bytes");
 
     let consensus = open_ready(frequent_snapshots(directory.path())).await.unwrap();
@@ -70,7 +70,7 @@ async fn corrupt_snapshot_is_rejected_and_safe_to_remove() {
     assert_eq!(
         error.to_string(),
         format!(
-            "\"{}\" cannot be used: its checksum is wrong, it is damaged; move it away to start from the snapshot before it and the log",
+            "\"{}\" cannot be used: it is corrupt (checksum mismatch); move it elsewhere to recover from the previous snapshot and the log",
             newest.display()
         )
     );
@@ -99,7 +99,7 @@ async fn missing_log_is_not_recreated_beside_snapshots() {
     let error =
         Consensus::open(frequent_snapshots(directory.path())).await.unwrap_err().to_string();
     assert!(
-        error.contains("raft.db\" cannot be used: it is missing, but this server has written"),
+        error.contains("raft.db\" cannot be used: it is missing, but this server has previously written"),
         "{error}"
     );
     // Earlier releases left no watermark.

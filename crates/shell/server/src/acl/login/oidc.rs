@@ -54,7 +54,7 @@ pub(super) fn settings<'m>(
 ) -> Result<&'m OidcSettings, RpcError> {
     let Method::Oidc(settings) = provider else {
         let AuthMethod { name, kind, .. } = method;
-        let text = format!("auth method {name:?} is of type {kind:?}, and not \"oidc\"");
+        let text = format!("auth method {name:?} is of type {kind:?}, not \"oidc\"");
         return Err(RpcError::InvalidRequest(text));
     };
     Ok(settings)
@@ -88,12 +88,13 @@ pub(super) async fn redeem(
     check_signature(&settings.tokens, key_cache, &jwt).await.map_err(unverified)?;
     let checked = settings.check(&jwt, state, now());
     checked.map_err(|error| unverified(error.to_string()))?;
-    // Few methods need these claims, so the login goes on without them, as in Consul.
+    // Few auth methods need the userinfo claims, so a failure to fetch them does not fail the
+    // login, as in Consul.
     let userinfo_claims =
         userinfo(settings, key_cache, &discovery, &token_response).await.unwrap_or_else(|error| {
             tracing::warn!(
                 error,
-                "failed to read an OIDC provider's userinfo; its claims are absent"
+                "failed to fetch userinfo from the OIDC provider; continuing without its claims"
             );
             Value::Null
         });
@@ -107,12 +108,13 @@ fn client_auths(settings: &OidcSettings) -> Result<Vec<ClientAuth>, String> {
     };
     let id = format!("{:016x}{:016x}", rt::random(), rt::random());
     let jwt = assertion.jwt(&settings.client, &id, now(), pki::sign_rs256);
-    let jwt = jwt.ok_or("the key of OIDCClientAssertion cannot sign; it must be an RSA key")?;
+    let jwt = jwt.ok_or("cannot sign with the OIDCClientAssertion key; it must be an RSA key")?;
     Ok(vec![ClientAuth::Assertion(Secret::new(jwt))])
 }
 
-/// Redeems the code at the token endpoint. The error has the reasons of all attempts, because only
-/// the one with the authentication that the provider expects names the cause.
+/// Redeems the code at the token endpoint, trying each client authentication method in turn. The
+/// error lists every attempt's failure, because only the attempt with the method that the provider
+/// expects reveals the real cause.
 async fn exchange(
     settings: &OidcSettings,
     discovery: &Value,
@@ -143,7 +145,7 @@ async fn exchange(
         });
     }
     reasons.dedup();
-    Err(format!("{display_url} answered {}", reasons.join(", then ")))
+    Err(format!("{display_url} returned {}", reasons.join(", then ")))
 }
 
 /// Fetches the claims from the provider's userinfo endpoint; null if it has none.

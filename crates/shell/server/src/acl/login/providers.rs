@@ -30,7 +30,7 @@ pub(super) async fn identify(
         Method::Kubernetes(settings) => service_account(settings, bearer).await,
         Method::AwsIam(settings) => aws_identity(settings, bearer).await,
         Method::Oidc(_) => {
-            Err("the auth method is of type \"oidc\": log in with a browser".to_owned())
+            Err("the auth method is of type \"oidc\" and requires a browser login".to_owned())
         }
     }
 }
@@ -85,7 +85,7 @@ fn check_ca(name: &str, pem: &str) -> Result<(), String> {
     if pem.is_empty() || pki::https_client(pem, Vec::new).is_ok() {
         return Ok(());
     }
-    Err(format!("error checking {name}: it holds no valid certificate in PEM"))
+    Err(format!("error checking {name}: no valid PEM certificate found"))
 }
 
 async fn identify_jwt(
@@ -148,7 +148,7 @@ pub(super) async fn fetch_discovery(url: &str, ca: &str) -> Result<Value, String
     let discovery = fetch_json(Fetch::get(&page, ca), Retry::Never).await?;
     let issuer = discovery["issuer"].as_str().unwrap_or_default();
     if issuer != url {
-        return Err(format!("the provider at {url:?} calls itself {issuer:?}"));
+        return Err(format!("the provider at {url:?} reports a different issuer: {issuer:?}"));
     }
     Ok(discovery)
 }
@@ -157,7 +157,8 @@ async fn key_set(url: &str, ca: &str) -> Result<KeySet, String> {
     Ok(KeySet::read(&fetch_json(Fetch::get(url, ca), Retry::Never).await?))
 }
 
-/// Verifies a token's signature and algorithm against the cached or the `published` keys.
+/// Verifies a token's signature and algorithm against the cached keys, fetching the provider's
+/// current keys if necessary.
 async fn verify(
     jwt: &Jwt,
     settings: &JwtSettings,
@@ -218,7 +219,7 @@ async fn aws_identity(settings: &AwsIamSettings, bearer: &str) -> Result<Attribu
     if let Some(arn) = settings.ineffective_principal() {
         tracing::warn!(
             arn,
-            "an entry of BoundIAMPrincipalARNs matches nothing: a wildcard is allowed only at the end"
+            "a BoundIAMPrincipalARNs entry can never match: a wildcard is allowed only at the end"
         );
     }
     settings.identify(&identity, details.as_deref()).map_err(|error| error.to_string())
@@ -233,10 +234,10 @@ async fn forward_to_sts(request: SignedRequest, retry: Retry) -> Result<String, 
     if response.status != StatusCode::OK {
         let code = text.ok().and_then(aws_error).map(|code| format!(" ({code})"));
         let (status, code) = (response.status, code.unwrap_or_default());
-        return Err(failed(format!("AWS answered {status}{code}")));
+        return Err(failed(format!("AWS returned {status}{code}")));
     }
     let xml = text.ok().filter(|_| response.is_of_type("text/xml"));
-    xml.map(str::to_owned).ok_or_else(|| failed("the response of AWS is not text/xml".to_owned()))
+    xml.map(str::to_owned).ok_or_else(|| failed("the AWS response is not text/xml".to_owned()))
 }
 
 /// Sends a request; a status other than 2xx is an error.
@@ -245,7 +246,7 @@ pub(super) async fn fetch_ok(fetch: &Fetch<'_>, retry: Retry) -> Result<FetchRes
     let response = fetch.send(retry).await.map_err(|error| format!("{url}: {error}"))?;
     match response.status.is_success() {
         true => Ok(response),
-        false => Err(format!("{url} answered {}", response.status)),
+        false => Err(format!("{url} returned {}", response.status)),
     }
 }
 
@@ -256,5 +257,5 @@ async fn fetch_json(fetch: Fetch<'_>, retry: Retry) -> Result<Value, String> {
 /// Parses a response body as JSON. `url` is used in the error.
 pub(super) fn parse_json(response: &FetchResponse, url: &str) -> Result<Value, String> {
     serde_json::from_slice(&response.body)
-        .map_err(|_| format!("{} did not answer with JSON", redacted_url(url)))
+        .map_err(|_| format!("{} did not return JSON", redacted_url(url)))
 }

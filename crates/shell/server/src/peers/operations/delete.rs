@@ -9,7 +9,8 @@ use state::{Command, RequestId, query};
 
 use crate::{RpcError, peers::PeeringManager};
 
-/// Maximum wait for the removal. A large one continues in the background, in state `DELETING`.
+/// Maximum wait for the removal. Removing a large peering continues in the background, in state
+/// `DELETING`.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A request to delete a peering.
@@ -37,7 +38,7 @@ pub(crate) async fn delete_peering(
     if !peerings.replica.commit(request, command).await?.is_done() {
         return Ok(());
     }
-    tracing::info!("the peering with {name} was deleted here");
+    tracing::info!("deleted the peering with {name}");
     let deadline = rt::now() + REMOVAL_TIMEOUT;
     let exists = || match peerings.replica.store().query(&query) {
         Some(row) => !row.peering.state.is_live(),

@@ -59,11 +59,11 @@ pub(crate) async fn establish(
     let peer_id = peering.peering.peer_id.clone();
     let name = peering.peering.name.clone();
     peerings.replica.commit(request, Command::PeeringEstablish { peering, active }).await?;
-    tracing::info!("the peering with {name} was established with its token");
+    tracing::info!("established the peering with {name}");
     if let Some(before) = before.filter(|before| before.peering.peer_id != peer_id) {
         peerings.streams.reset_proof(&before.peering.id);
-        // The old stream may stay open for its peer's last message, which would terminate the new
-        // peering and delay its dial.
+        // Close the old stream now. Otherwise it could stay open for the previous peer's last
+        // message, which would terminate the new peering and delay its dial.
         peerings.streams.send_control(&before.peering.id, Control::Replaced);
     }
     Ok(())

@@ -23,12 +23,13 @@ const MAX_ADDRESS_CHARS: usize = 255;
 /// Timeout for the peer's response once connected.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Error for an address that points back to this server.
-const SELF_DIAL_MESSAGE: &str = "that is this very server, not the other cluster; generate a token there that names an address of its own, with -bind or -server-external-addresses";
+const SELF_DIAL_MESSAGE: &str = "this address belongs to this server, not the other cluster; in the other cluster, generate a token with a reachable address, using -bind or -server-external-addresses";
 /// Hint appended when the connection is refused.
 const REFUSED_HINT: &str =
-    "; see whether that server runs, and what addresses.grpc_tls is in its configuration";
-/// Appended when an address does not answer: tutorials open only 8502, which is off by default.
-const FIREWALL_HINT: &str = " Either open the other cluster's ports.grpc_tls (8503 by default) in the firewall, or, if only 8502 is open, set ports.grpc = 8502 and a reachable addresses.grpc there and generate a new token";
+    "; check that the server is running, and check addresses.grpc_tls in its configuration";
+/// Hint appended when an address times out. Consul tutorials open only port 8502 in the firewall,
+/// and that port is disabled by default.
+const FIREWALL_HINT: &str = ". Either open the other cluster's ports.grpc_tls (8503 by default) in the firewall, or, if only 8502 is open, set ports.grpc = 8502 and a reachable addresses.grpc there and generate a new token";
 /// Pause between two attempts.
 const RETRY_INTERVAL: Duration = Duration::from_millis(150);
 
@@ -125,7 +126,7 @@ async fn exchange(
     let reply = rt::timeout_at(rt::now() + RESPONSE_TIMEOUT, client.exchange_secret(request)).await;
     let reply = reply.map_err(|_| ExchangeError::Timeout)??.into_inner();
     if reply.stream_secret.is_empty() {
-        return Err(ExchangeError::Other("the peer answered without a stream secret".to_owned()));
+        return Err(ExchangeError::Other("the peer's response contains no stream secret".to_owned()));
     }
     Ok(Secret::new(reply.stream_secret))
 }

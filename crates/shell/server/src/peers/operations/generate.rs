@@ -59,7 +59,7 @@ pub(crate) async fn generate_token(
     // Validate here, where the operator can fix it, rather than in the dialing cluster.
     if let Some(invalid) = server_external_addresses.iter().find(|a| !is_server_address(a)) {
         let text = format!(
-            "{invalid:?} in ServerExternalAddresses is no host:port; the port is that of ports.grpc_tls, such as 8503, or of what leads there"
+            "{invalid:?} in ServerExternalAddresses is not a host:port; use the ports.grpc_tls port, such as 8503, or a port that forwards to it"
         );
         return Err(RpcError::InvalidRequest(text));
     }
@@ -96,18 +96,18 @@ pub(crate) async fn generate_token(
         establishment: Secret::new(Uuid::new_v4().to_string()),
     };
     peerings.replica.commit(request, command).await?;
-    tracing::info!("a token for a peering with {peer_name} was made");
-    // The peering may have existed before; then the token needs the id of the stored row.
+    tracing::info!("generated a peering token for {peer_name}");
+    // If the peering already existed, the token must carry the stored row's ID.
     let stored = query::PeeringGet { partition: partition.clone(), name: peer_name };
     let Some(stored) = peerings.replica.store().query(&stored) else {
-        return Err(RpcError::Conflict("the peering was deleted meanwhile; try again".into()));
+        return Err(RpcError::Conflict("the peering was deleted concurrently; try again".into()));
     };
     // The stored secret is authoritative. It may come from an earlier attempt of this request or
     // from a concurrent one.
     let secrets = peerings.replica.store().peering_secrets(&stored.peering.id);
     let secret = secrets.and_then(|secrets| secrets.establishment.clone());
     let secret = secret.ok_or_else(|| {
-        RpcError::Conflict("the token was used meanwhile; generate another".into())
+        RpcError::Conflict("the token was used concurrently; generate a new one".into())
     })?;
     let token = PeeringToken {
         ca: ca.roots.iter().map(|root| root.root_cert.clone()).collect(),

@@ -50,14 +50,14 @@ pub(crate) async fn retry_peering(
             &row.peering.partition,
             name,
         );
-        return Err(RpcError::InvalidRequest(format!("the peering {name} is over; see {doctor}")));
+        return Err(RpcError::InvalidRequest(format!("the peering {name} was deleted or terminated; see {doctor}")));
     }
     if peerings.streams.is_running(id) && is_responsive(peerings, id).await {
         return Ok(true);
     }
     if !row.is_dialer() {
         return Err(RpcError::InvalidRequest(format!(
-            "{name} dials this cluster, which cannot dial it: run consul peering retry there"
+            "{name} is the dialer of this peering; run consul peering retry in that cluster"
         )));
     }
     // An unresponsive stream must be closed before a new one can open.
@@ -77,5 +77,5 @@ pub(crate) async fn retry_peering(
     let failures = peerings.streams.dial_failures(id);
     let reasons: Vec<String> =
         failures.iter().map(|failure| format!("{}: {}", failure.address, failure.text)).collect();
-    Err(RpcError::PeerUnreachable(format!("no stream with {name}: {}", reasons.join("; "))))
+    Err(RpcError::PeerUnreachable(format!("failed to connect to {name}: {}", reasons.join("; "))))
 }

@@ -1,4 +1,5 @@
-//! A server under a new node name, and node IDs that an earlier release stored under several names.
+//! Tests of restarting a server under a new node name, and of node IDs that an earlier release
+//! stored under several names.
 
 use std::{fs, path::Path, time::Duration};
 
@@ -50,7 +51,7 @@ async fn restart_under_new_name_removes_old_node() {
         let options = options(directory.path(), FIRST, AclSettings::default());
         let server = Server::open(ServerOptions { node_name: name.into(), ..options });
         let server = server.await.unwrap();
-        wait_until("it has its certificate", || server.certificate().is_ready()).await;
+        wait_until("the server certificate is issued", || server.certificate().is_ready()).await;
         assert_eq!(names(&server), [name]);
         server.shutdown().await;
     }
@@ -69,14 +70,14 @@ async fn removes_former_server_names_and_logs_other_duplicates() {
     let _logging = tracing::subscriber::set_default(subscriber.finish());
     let warnings = || -> Vec<String> {
         let text = fs::read_to_string(log.path()).unwrap();
-        let lines = text.lines().filter(|line| line.contains("several nodes have one ID"));
+        let lines = text.lines().filter(|line| line.contains("several nodes share one ID"));
         lines.map(str::to_owned).collect()
     };
 
     let server = started(directory.path(), FIRST).await;
     wait_until("the duplicates are reported", || !warnings().is_empty()).await;
     assert_eq!(names(&server), ["n", "x", "y"]);
-    let [warning] = &warnings()[..] else { panic!("not one warning: {:?}", warnings()) };
+    let [warning] = &warnings()[..] else { panic!("expected exactly one warning: {:?}", warnings()) };
     for part in ["WARN", SECOND, "\"x, y\""] {
         assert!(warning.contains(part), "{warning}");
     }

@@ -14,7 +14,7 @@ pub enum RulesError {
     /// A missing or invalid access level for a named resource.
     #[error("Invalid {rule} policy: \"{level}\" for \"{label}\"; expected {expected}")]
     Level {
-        /// `key`, `service_prefix`, `service intentions`.
+        /// The kind of rule, such as `key`, `service_prefix` or `service intentions`.
         rule: String,
         /// The resource name or prefix.
         label: String,

@@ -25,16 +25,16 @@ impl Rules {
             Ok(parsed) => parsed,
             Err(error) => {
                 let error =
-                    format!("tokens with this policy are refused until it is fixed: {error}");
+                    format!("tokens with this policy are rejected until it is fixed: {error}");
                 return vec![ascii(&error)];
             }
         };
         let defects = parsed
             .defects
             .iter()
-            .map(|defect| format!("no longer accepted, and may grant less than it did: {defect}"));
+            .map(|defect| format!("no longer accepted in new policies and may grant less than before: {defect}"));
         let warnings = parsed.warnings.iter().map(ToString::to_string);
-        let more = parsed.has_more.then(|| "there are more warnings; fix these first".to_owned());
+        let more = parsed.has_more.then(|| "further warnings were omitted; fix these first".to_owned());
         defects.chain(warnings).chain(more).map(|line| ascii(&line)).collect()
     }
 
@@ -49,8 +49,8 @@ impl Rules {
         }
         let reason = match (in_consul.has_blocks, in_consul.has_unlabelled) {
             (true, _) => "Consul ignored its namespace and partition blocks",
-            (_, true) => "Consul took the word \"policy\" for the label that a rule lacks",
-            _ => "Consul ignored a repeated setting, or a level that is not in lower case",
+            (_, true) => "Consul treated \"policy\" as the label of an unlabeled rule",
+            _ => "Consul ignored a duplicate setting or an access level that is not lowercase",
         };
         let mut text = format!("# Rewritten by a snapshot restore: {reason}.\n");
         // Writing to a String cannot fail.

@@ -38,7 +38,8 @@ pub(super) struct Statement {
 }
 
 impl Setting {
-    /// Returns `true` if it loses to any other rule with the same label. A denial never does.
+    /// Returns `true` if any other rule with the same label overrides this setting, which is the
+    /// case for a non-lowercase level other than `deny`.
     pub(super) fn is_weak(self) -> bool {
         !self.is_lower_case && self.level != Level::Deny
     }
@@ -81,7 +82,7 @@ pub(crate) fn quoted_label(label: &str) -> String {
     for c in label.chars() {
         match c {
             '"' | '\\' => quoted.extend(['\\', c]),
-            // Escapes are not replaced after `${`, so that pair must not appear.
+            // HCL does not process escapes after `${`, so that sequence must not appear literally.
             '{' if quoted.ends_with('$') => quoted.push_str("\\u007b"),
             _ if c.is_control() || c == '\u{e123}' => {
                 quoted.push_str(&format!("\\u{:04x}", u32::from(c)));

@@ -110,7 +110,7 @@ struct Parser<'t> {
 /// The keyword and context of a rule for a named resource.
 #[derive(Clone, Copy)]
 struct RuleKind<'k> {
-    /// `service`, `key_prefix`, …
+    /// The keyword as written, such as `service` or `key_prefix`.
     word: &'k str,
     resource: Resource,
     is_prefix: bool,
@@ -212,7 +212,7 @@ impl Parser<'_> {
         }
         let statement = match body.after_surplus_labels() {
             Some(entries) => {
-                self.warn(position, format!("only the first label of {word} counts"));
+                self.warn(position, format!("only the first label of {word} is used"));
                 self.rule(kind, label, &entries)?
             }
             None => self.rule(kind, label, &body.entries)?,
@@ -261,7 +261,8 @@ impl Parser<'_> {
         let word = kind.word;
         self.parsed.has_unlabelled = true;
         self.reject(kind.position, missing_label(word, kind.is_prefix));
-        // Findings inside the block would only repeat that one.
+        // Use a scratch parser, because diagnostics from inside the block would only repeat the
+        // missing-label error.
         let mut trial = Self { parsed: Parsed::default(), ..*self };
         let as_in_consul = entries.iter().try_for_each(|entry| match entry.keys {
             [label] if entry.is_setting() => {
@@ -309,7 +310,7 @@ impl Parser<'_> {
         Ok(())
     }
 
-    /// Checks the shape of a rule that Consul still decodes, but no longer applies.
+    /// Validates the syntax of an `identity` rule, which Consul still parses but no longer applies.
     fn identity(&mut self, word: &str, entry: Entry<'_>) {
         self.warn(entry.position, format!("{word} rules have no effect"));
         let is_valid = |entry: &Entry<'_>| {
@@ -368,7 +369,7 @@ impl Parser<'_> {
         if setting.is_weak() {
             let (text, lower) = (field.text, field.text.to_lowercase());
             let message = format!(
-                "{text:?} yields to other rules with the same label, and implies no access to intentions; write {lower:?}"
+                "{text:?} is overridden by other rules with the same label and grants no implicit access to intentions; use {lower:?}"
             );
             self.warn(field.position, message);
         }

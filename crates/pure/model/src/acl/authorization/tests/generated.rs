@@ -23,7 +23,8 @@ fn sample() -> (Vec<String>, Vec<Case>) {
     (probes, lines.map(|line| serde_json::from_str(line).unwrap()).collect())
 }
 
-/// Namespace and partition blocks are an extension that Consul Community Edition ignores.
+/// Returns `true` if the text may contain namespace or partition blocks, which Consul Community
+/// Edition ignores.
 fn has_blocks(text: &str) -> bool {
     text.contains("namespace") || text.contains("partition")
 }

@@ -118,10 +118,10 @@ fn status_explains_why_route_is_not_bound() {
     let failed = |section: &str, reason: &str| {
         format!("False FailedToBind {section}: failed to bind route to gateway edge: {reason}")
     };
-    let no_host = "listener web has none of the route's hostnames";
+    let no_host = "listener web does not match any of the route's hostnames";
     assert_eq!(route("web", "example.org"), failed("web", no_host));
     assert_eq!(route("db", "a.example.com"), failed("db", "listener db is not a http listener"));
-    assert_eq!(route("no", "a.example.com"), failed("no", "it has no listener \"no\""));
+    assert_eq!(route("no", "a.example.com"), failed("no", "no listener named \"no\""));
 }
 
 #[test]

@@ -9,8 +9,8 @@ use std::collections::{BTreeMap, btree_map::Entry};
 
 use model::acl::Grants;
 
-/// Merges the grants of a token and its roles as Consul does. Returns `None` if merging loses
-/// nothing.
+/// Merges the grants of a token and its roles as Consul does. Returns `None` if the token has no
+/// roles or merging loses nothing.
 pub(super) fn flattened(token_grants: &Grants, role_grants: Vec<&Grants>) -> Option<Grants> {
     if role_grants.is_empty() {
         return None;

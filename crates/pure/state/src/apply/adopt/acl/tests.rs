@@ -88,7 +88,7 @@ fn warns_about_unusable_objects() {
         &restored,
         &[
             "the policy \"bytes\": tokens with this policy are refused",
-            "the auth method \"other\": its logins fail",
+            "the auth method \"other\": logins fail",
             "the binding rule r of the auth method \"aws\"",
             "the token accessor: no such ACL templated policy",
             "the prepared query \"geo-\"",

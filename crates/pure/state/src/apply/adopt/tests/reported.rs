@@ -58,7 +58,7 @@ fn skips_and_reports_non_utf8_key() {
     assert_eq!(
         warnings,
         [
-            "left out: the key menu/caf%E9%20100%25: its name (percent-encoded here) is not UTF-8; write it again under one that is"
+            "skipped: the key menu/caf%E9%20100%25: its name (percent-encoded here) is not UTF-8; recreate it with a UTF-8 name"
         ]
     );
 }
@@ -82,9 +82,9 @@ fn skips_non_utf8_catalog_names_and_repairs_other_text() {
     let outputs: Vec<&str> = store.checks.rows.values().map(|row| &*row.value.output).collect();
     assert_eq!(outputs, ["d\u{fffd}j\u{fffd} vu"]);
     let expected = [
-        "left out: the service instance w%E9b of service web of node n: ",
-        "left out: the check alive of service instance w%E9b of node n: ",
-        "changed: the check disk of node n: bytes of Output that are not UTF-8 were replaced",
+        "skipped: the service instance w%E9b of service web of node n: ",
+        "skipped: the check alive of service instance w%E9b of node n: ",
+        "changed: the check disk of node n: invalid UTF-8 in Output was replaced",
     ];
     assert_eq!(warnings.len(), 3, "{warnings:?}");
     assert!(warnings.iter().zip(expected).all(|(is, start)| is.starts_with(start)), "{warnings:?}");
@@ -140,7 +140,7 @@ fn skips_and_reports_secondary_datacenter_ca() {
     assert_eq!(
         secondary.warnings,
         [
-            "the archive is of a secondary datacenter, and the key of its CA root is in the primary one: this cluster has a new CA, and peers need new tokens"
+            "the archive is from a secondary datacenter, and the private key of its CA root is in the primary datacenter: this cluster uses a new CA, and peers need new peering tokens"
         ]
     );
 }
@@ -151,7 +151,7 @@ fn reports_unreadable_ca_roots_and_config() {
     rows.push((kinds::CA_ROOT, json!({"ID": "cc"})));
     let Restored { store, warnings } = restored(&rows);
     assert_eq!(store.ca_state().unwrap().roots.len(), 1);
-    assert_eq!(warnings[0], "left out: the CA root cc: missing field `Name`");
+    assert_eq!(warnings[0], "skipped: the CA root cc: missing field `Name`");
     assert!(warnings[1].starts_with("changed: the CA configuration is not valid"), "{warnings:?}");
 }
 

@@ -19,8 +19,8 @@ impl TokenStatus {
     pub(super) fn suspend(&self) {
         if self.set(true) {
             tracing::error!(
-                "the agent rejects the proxy's token: new connections are refused, and open ones \
-                 are closed in {:?}, unless the token is accepted again",
+                "the agent rejects the proxy's token; refusing new connections, and closing \
+                 open ones in {:?} unless the token is accepted again",
                 proxy::Limits::default().drain
             );
         }
@@ -28,7 +28,7 @@ impl TokenStatus {
 
     pub(super) fn resume(&self) {
         if self.set(false) {
-            tracing::info!("the agent accepts the proxy's token: accepting connections");
+            tracing::info!("the agent accepted the proxy's token; accepting connections again");
         }
     }
 

@@ -16,8 +16,8 @@ impl<'c> AgentClient<'c> {
         Ok(Self { connect, client: connect()? })
     }
 
-    /// Sends a request. If the token is rejected, sends it once more with the token that is
-    /// configured now, so that rotating a token file interrupts nothing.
+    /// Sends a request. If the token is rejected, reloads it and retries once, so that rotating the
+    /// token file does not interrupt the proxy.
     pub(super) async fn send(
         &mut self,
         request: impl Fn(&Client) -> Request<'_>,

@@ -32,7 +32,7 @@ struct AuthorizeResponse {
 }
 
 impl AgentAuthority {
-    /// Returns the authority and the request queue to pass to [`answer`].
+    /// Returns the authority and the request queue to pass to [`serve_requests`].
     pub(super) fn new() -> (Self, Mutex<mpsc::Receiver<AuthorizeRequest>>) {
         let (sender, receiver) = mpsc::channel(QUEUE_CAPACITY);
         (Self(sender), Mutex::new(receiver))
@@ -72,7 +72,8 @@ pub(super) async fn serve_requests(
             }
             Err(error) => {
                 tracing::debug!(
-                    "the plan decides about {uri}, because the agent does not: {error}"
+                    "authorization request for {uri} failed; falling back to the cached plan: \
+                     {error}"
                 );
                 None
             }

@@ -21,9 +21,10 @@ pub(super) struct FlagConfig {
 /// An invalid address or upstream flag.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum AddressError {
-    #[error("{0:?} is not host:port")]
+    #[error("invalid address {0:?}; expected host:port")]
     Address(String),
-    #[error("{0:?} is not a service with a local port, such as db:9191 or peer:east/db:9191")]
+    #[error("invalid upstream {0:?}; expected a service and a local port, such as db:9191 or \
+         peer:east/db:9191")]
     Upstream(String),
 }
 

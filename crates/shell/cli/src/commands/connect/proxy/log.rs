@@ -22,5 +22,5 @@ pub(super) fn start(level: &str, json: bool) -> Result<(), Failure> {
     tracing_subscriber::registry()
         .with(output.with_filter(level))
         .try_init()
-        .context("Error starting the log")
+        .context("Error initializing logging")
 }

@@ -87,7 +87,7 @@ async fn profile(uri: &Uri) -> Result<(&'static str, Vec<u8>), (StatusCode, Stri
                 parameter("seconds").map_or(Some(DEFAULT_SECONDS), |text| text.parse().ok());
             let seconds = seconds.filter(|seconds| (1..=MAX_SECONDS).contains(seconds));
             let invalid =
-                || (StatusCode::BAD_REQUEST, format!("seconds must be 1 to {MAX_SECONDS}"));
+                || (StatusCode::BAD_REQUEST, format!("seconds must be between 1 and {MAX_SECONDS}"));
             let profile = profiles::cpu_time(Duration::from_secs(seconds.ok_or_else(invalid)?));
             (BINARY, profile.await.map_err(|error| error.to_string()))
         }
@@ -100,7 +100,7 @@ async fn profile(uri: &Uri) -> Result<(&'static str, Vec<u8>), (StatusCode, Stri
         }
         Some("/heap" | "/allocs") => (BINARY, heap()),
         _ => {
-            return Err((StatusCode::NOT_FOUND, format!("Unknown profile; these exist:\n{INDEX}")));
+            return Err((StatusCode::NOT_FOUND, format!("Unknown profile; available profiles:\n{INDEX}")));
         }
     };
     Ok((content_type, body.map_err(|text| (StatusCode::INTERNAL_SERVER_ERROR, text))?))

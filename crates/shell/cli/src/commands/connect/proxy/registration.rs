@@ -55,7 +55,7 @@ impl Registration {
                 Ok(()) => last_error = LastError::default(),
                 Err(error) => {
                     if let Some(line) = last_error.record(error) {
-                        tracing::warn!("the proxy is not registered, trying again: {line}");
+                        tracing::warn!("failed to register the proxy; retrying: {line}");
                     }
                 }
             }

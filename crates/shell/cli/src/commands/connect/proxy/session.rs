@@ -107,11 +107,12 @@ fn leaf_watch<'c>(client: AgentClient<'c>, plan: &Plan) -> AgentWatch<'c> {
 
 async fn identity(leaf_watch: &mut AgentWatch<'_>) -> ServiceIdentity {
     loop {
-        // The plan requires the same permission, and its rejection suspends the proxy.
+        // A rejected token is ignored here: the plan watch requires the same permission, and
+        // suspends the proxy when it is rejected.
         let Ok(Leaf { chain, key }) = leaf_watch.next().await else { continue };
         match ServiceIdentity::new(&chain, &key) {
             Ok(identity) => return identity,
-            Err(error) => tracing::error!("the service's certificate cannot be used: {error}"),
+            Err(error) => tracing::error!("invalid leaf certificate: {error}"),
         }
     }
 }

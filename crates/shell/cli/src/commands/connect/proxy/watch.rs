@@ -21,7 +21,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(90);
 const INITIAL_BACKOFF: Duration = Duration::from_millis(250);
 const MAX_BACKOFF: Duration = Duration::from_secs(10);
 
-/// The agent has rejected the token.
+/// Error returned when the agent rejects the proxy's token.
 #[derive(Debug)]
 pub(super) struct TokenRejected;
 
@@ -63,9 +63,9 @@ impl<'c> AgentWatch<'c> {
         self.index = 0;
     }
 
-    /// Returns the current value at first, then the value after each change or wait timeout.
-    /// Retries on any error except a token rejection, which the caller must handle before calling
-    /// again.
+    /// Returns the current value on the first call; later calls block until the value changes or
+    /// the wait time elapses. Retries on any error except a token rejection, which the caller must
+    /// handle before calling again.
     pub(super) async fn next<T: DeserializeOwned>(&mut self) -> Result<T, TokenRejected> {
         loop {
             self.back_off().await;
@@ -75,14 +75,14 @@ impl<'c> AgentWatch<'c> {
                 Ok((index, value)) => {
                     (self.index, self.failures) = (index.unwrap_or_default(), 0);
                     if self.last_error.clear() {
-                        tracing::info!("reading {} from the agent works again", self.resource);
+                        tracing::info!("reconnected to the agent; watching {} again", self.resource);
                     }
                     return Ok(value);
                 }
                 Err(error) => error,
             };
             if let Some(line) = self.last_error.record(&error) {
-                tracing::warn!("cannot read {}, retrying: {line}", self.resource);
+                tracing::warn!("failed to read {}; retrying: {line}", self.resource);
             }
             // Indexes may reset if the agent restarted.
             self.reset_index();
@@ -110,7 +110,7 @@ impl<'c> AgentWatch<'c> {
                     .query("wait", format!("{}s", BLOCKING_WAIT.as_secs())),
             }
         });
-        let timed_out = |_| ClientError::Decode(format!("no response within {REQUEST_TIMEOUT:?}"));
+        let timed_out = |_| ClientError::Decode(format!("request timed out after {REQUEST_TIMEOUT:?}"));
         timeout(REQUEST_TIMEOUT, response).await.map_err(timed_out)?
     }
 

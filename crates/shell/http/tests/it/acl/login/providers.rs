@@ -83,7 +83,7 @@ async fn kubernetes_login_retries_on_429_and_requires_valid_ca() {
         let method = json!({"Name": "m", "Type": kind, "Config": config});
         let rejected = acl.call("PUT", "/v1/acl/auth-method", method).await;
         let text = format!(
-            "Invalid Auth Method: error checking {setting}: it holds no valid certificate in PEM"
+            "Invalid Auth Method: error checking {setting}: no valid PEM certificate found"
         );
         assert_eq!(rejected.error(), (500, &*text));
     }
